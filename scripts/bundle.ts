@@ -5,7 +5,7 @@
  *     bin/gramme.js        the CLI, which uses the same chunks
  *     types/               the declarations that the entry points refer to
  *     gramme-console/      the web console, from the sources in console/
- *     gramme-playground/   the page of the playground, whose worker is in bundle/
+ *     gramme-playground/   the page of the playground, whose thread is in bundle/
  *     gramme.schema.json   the JSON Schema of the configuration file
  *     .npmignore           the list of the files in dist/ that `npm pack` includes
  *     package.json         maps "gramme" to the unbundled modules, for tests and benchmarks
@@ -172,7 +172,7 @@ const bundle = await rolldown({
     ...Object.fromEntries(entryPoints.map(({ name, source }) => [name, `dist/${source}`])),
     "bin/gramme": "dist/cli/main.js",
     "bundle/link-filter": "dist/cli/node/link-filter.js",
-    "bundle/playground-worker": "dist/cli/dev/playground-worker.js",
+    "bundle/playground-thread": "dist/cli/dev/playground-thread.js",
   },
   platform: "node",
   // These packages are optional or loaded on demand.

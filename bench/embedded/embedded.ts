@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { conditions, measuredOf, rate, replaceResults, type RoundPlan, table } from "../report.ts";
 import { type Contender, CONTENDERS } from "./contenders.ts";
 import { OPERATIONS } from "./operations.ts";
-import type { Round, RoundResult, WorkerOptions } from "./worker.ts";
+import type { Round, RoundResult, ChildOptions } from "./child.ts";
 
 export interface EmbeddedPlan extends RoundPlan {
   readonly operations: readonly string[];
@@ -34,35 +34,35 @@ export async function benchEmbedded(plan: EmbeddedPlan, dir: string): Promise<Em
     ...(Object.keys(CONTENDERS) as Contender[]).map((name) => [name, name, "."] as const),
     ...(baseline === undefined ? [] : [["Baseline", "Gramme", baseline] as const]),
   ];
-  const workers: (EmbeddedResult & { readonly child: ChildProcess })[] = [];
+  const runs: (EmbeddedResult & { readonly child: ChildProcess })[] = [];
   try {
     for (const [name, contender, checkout] of stores) {
-      const options: WorkerOptions = { contender, checkout, keys, dir: join(dir, name) };
-      const child = fork(new URL("worker.js", import.meta.url), [JSON.stringify(options)], {
+      const options: ChildOptions = { contender, checkout, keys, dir: join(dir, name) };
+      const child = fork(new URL("child.js", import.meta.url), [JSON.stringify(options)], {
         execArgv: ["--disable-warning=ExperimentalWarning"],
       });
-      workers.push({ name, child, rounds: new Map(), rssBytes: 0 });
+      runs.push({ name, child, rounds: new Map(), rssBytes: 0 });
       await messageOf(child);
     }
     for (const operation of plan.operations) {
-      for (const { child } of workers) await run(child, { operation, seconds: WARM_UP_SECONDS });
+      for (const { child } of runs) await run(child, { operation, seconds: WARM_UP_SECONDS });
       for (let round = 0; round < plan.rounds; round++) {
-        for (const worker of round % 2 === 0 ? workers : workers.toReversed()) {
-          const { count, elapsedMs, rssBytes } = await run(worker.child, { operation, seconds });
-          const earlier = worker.rounds.get(operation) ?? [];
-          worker.rounds.set(operation, [...earlier, (elapsedMs * 1_000) / count]);
-          worker.rssBytes = rssBytes;
+        for (const each of round % 2 === 0 ? runs : runs.toReversed()) {
+          const { count, elapsedMs, rssBytes } = await run(each.child, { operation, seconds });
+          const earlier = each.rounds.get(operation) ?? [];
+          each.rounds.set(operation, [...earlier, (elapsedMs * 1_000) / count]);
+          each.rssBytes = rssBytes;
         }
       }
       if (profileDir === undefined) continue;
       mkdirSync(profileDir, { recursive: true });
       const profile = join(profileDir, `${operation}.cpuprofile`);
-      const { count } = await run(workers[0]!.child, { operation, seconds: 3, profile });
+      const { count } = await run(runs[0]!.child, { operation, seconds: 3, profile });
       console.error(`${profile} covers ${count} operations`);
     }
-    return workers;
+    return runs;
   } finally {
-    for (const { child } of workers.filter((worker) => worker.child.connected)) {
+    for (const { child } of runs.filter((each) => each.child.connected)) {
       child.disconnect();
       await once(child, "exit");
     }

@@ -299,8 +299,8 @@ function paceOf(run: (caller: number) => Promise<unknown>): typeof run {
 
 async function cachedLatencies(port: number, seconds: number): Promise<number[]> {
   const workerData = { port, key: plainKey(0), seconds };
-  const worker = new Worker(new URL("cached-gets.js", import.meta.url), { workerData });
-  const [latencies] = (await once(worker, "message")) as [number[]];
+  const thread = new Worker(new URL("cached-gets.js", import.meta.url), { workerData });
+  const [latencies] = (await once(thread, "message")) as [number[]];
   return latencies;
 }
 

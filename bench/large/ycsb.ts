@@ -166,7 +166,7 @@ export async function startKvrocks(dir: string, keys: number): Promise<Target & 
 
 /** The defaults assume gigabytes of memory. These sizes are close to Gramme's. */
 function kvrocksConfig(port: number, dir: string): string {
-  return `port ${port}\ndir ${dir}\nworkers 2\nlog-level error
+  return `port ${port}\ndir ${dir}\nprocesses 2\nlog-level error
 rocksdb.write_options.sync yes\nrocksdb.block_cache_size 160\nrocksdb.write_buffer_size 16
 rocksdb.max_write_buffer_number 2\nrocksdb.max_background_jobs 2\nrocksdb.compression lz4
 rocksdb.wal_size_limit_mb 512\nrocksdb.block_size 4096\n`;

@@ -77,7 +77,7 @@ export function NodeState({ state }: { readonly state: MemberPresence }) {
   return error ? <Badge>was {state}</Badge> : <Badge tone={TONES[state]}>{state}</Badge>;
 }
 
-/** The ID of a worker is that of its node with a suffix, as in n1~w2. */
+/** The ID of a process is that of its node with a suffix, as in n1~p2. */
 function nodeOf(id: string): string {
-  return id.replace(/~w\d+$/, "");
+  return id.replace(/~p\d+$/, "");
 }

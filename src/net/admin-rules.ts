@@ -22,7 +22,7 @@ import { checkNodeId, type NodeId } from "../core/model/node-id.ts";
 import { checkPartitionCount } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/placement/strategies.ts";
-import { WORKERS_MAX } from "../core/model/ring/workers.ts";
+import { PROCESSES_MAX } from "../core/model/ring/processes.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
 import { NAMED_LEVELS } from "../core/model/buckets/level.ts";
 import type { EngineKind } from "../core/storage/engine.ts";
@@ -73,7 +73,7 @@ export const NODE_SPEC = v.strictObject({
   weight: COUNT,
   zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
   region: v.optional(REGION),
-  workers: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(WORKERS_MAX))),
+  processes: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(PROCESSES_MAX))),
 });
 export const TARGET_LAYOUT = v.strictObject({
   replicas: v.pipe(COUNT, v.maxValue(REPLICAS_MAX)),

@@ -25,7 +25,7 @@ export async function importOptional<Package>(packageName: string): Promise<Pack
 }
 
 /** Returns the specifier with which a worker thread imports the package. */
-export function specifierForWorker(packageName: string): string {
+export function specifierForThread(packageName: string): string {
   try {
     return import.meta.resolve(packageName);
   } catch {

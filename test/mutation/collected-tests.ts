@@ -1,4 +1,4 @@
-/** Stands in for `node:test` in a worker, which runs the same test many times. */
+/** Stands in for `node:test` in a child process, which runs the same test many times. */
 import { mock } from "node:test";
 
 type Body = (context: object) => unknown;

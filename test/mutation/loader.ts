@@ -1,4 +1,4 @@
-/** The module hooks of a worker. They load the instrumented modules, and replace `node:test`. */
+/** The module hooks of a child. They load the instrumented modules, and replace `node:test`. */
 import type { InitializeHook, LoadHook, ResolveHook } from "node:module";
 
 /** The code of each instrumented module, by its URL. */

@@ -14,7 +14,7 @@ const HELP = `usage: npm run test:mutation -- [OPTIONS] [PART OF A PATH ...]
 
   --changed COMMIT  only the files that differ from this commit
   --fresh           repeat the trials of earlier runs, for example after a change to a checker
-  --jobs N          the number of worker processes (default: 1)
+  --jobs N          the number of child processes (default: 1)
 
 A run continues from the results of earlier ones. It repeats a trial if the mutant's function or the
 test's file has changed.`;

@@ -24,7 +24,7 @@ cluster:
 
 # The number of processes in each pod, one per core. Raise resources to match. It cannot change
 # after the installation. See docs/how-to/use-all-cores.md.
-workers: 1
+processes: 1
 
 # Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
 # a rolling restart. The chart manages `listen` and `allowAnonymous` of each gateway.

@@ -17,14 +17,14 @@ export async function walkPartitions(backend: RowBackend, walk: PartitionWalk): 
   for (;;) {
     const unread = unreadPartitions(backend.layout(), walk);
     if (unread.length === 0) return;
-    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
+    const loops = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
       try {
         while (unread.length > 0) await walk.read(unread.shift()!);
       } finally {
         unread.length = 0;
       }
     });
-    const ends = await Promise.allSettled(workers);
+    const ends = await Promise.allSettled(loops);
     for (const end of ends) if (end.status === "rejected") throw end.reason;
   }
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/node-id.ts";
+import { type NodeId, nodeId, nodeOf, processIndexOf } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { EMPTY_LOG_RECOVERY_REPORT, type LogRecoveryReport } from "../../core/commit-log/admin.ts";
 import { CommitLogRecoveryView } from "./commit-log-recovery-view.ts";
@@ -11,22 +11,22 @@ import { CommitLogRecoveryView } from "./commit-log-recovery-view.ts";
 const NO_RESPONSE = unavailable("it does not answer");
 const LOST: LogRecoveryReport = { ...EMPTY_LOG_RECOVERY_REPORT, partitions: 3 };
 
-/** Builds a view from the responses of the workers of n1, n2 and n3, in that order. */
+/** Builds a view from the responses of the processes of n1, n2 and n3, in that order. */
 async function viewOf(
   ...responses: readonly (LogRecoveryReport | CallFailure)[]
 ): Promise<CommitLogRecoveryView> {
   const ids = ["n1", "n2", "n3"].map(nodeId);
-  const workers = responses.length / ids.length;
+  const processes = responses.length / ids.length;
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",
     replicas: 3,
     partitionCount: 16,
-    nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "", workers })),
+    nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "", processes })),
   });
   assert.ok(layout instanceof Layout);
   const admin = (id: NodeId): Promise<LogRecoveryReport | CallFailure> => {
-    return Promise.resolve(responses[ids.indexOf(nodeOf(id)) * workers + workerOf(id)]!);
+    return Promise.resolve(responses[ids.indexOf(nodeOf(id)) * processes + processIndexOf(id)]!);
   };
   return CommitLogRecoveryView.fetch({ layout: () => layout, admin }, "list", 10);
 }
@@ -56,12 +56,12 @@ test("log recovery view: a node counts as recovered only when it reports so", as
   );
 });
 
-test("log recovery view: combines the workers of a node", async () => {
+test("log recovery view: combines the processes of a node", async () => {
   const waitingFor = (id: string): LogRecoveryReport => {
     return { ...LOST, waits: [{ node: nodeId(id), reason: "down", partitions: 2 }] };
   };
   const idle = EMPTY_LOG_RECOVERY_REPORT;
-  const view = await viewOf(waitingFor("n3"), waitingFor("n3~w1"), idle, idle, idle, NO_RESPONSE);
+  const view = await viewOf(waitingFor("n3"), waitingFor("n3~p1"), idle, idle, idle, NO_RESPONSE);
   assert.deepEqual(
     view.nodes.map(({ id, state, partitions }) => `${id} ${state} ${partitions}`),
     ["n1 up 6", "n2 up 0", "n3 down 0"],

@@ -28,7 +28,7 @@ export class CommitLogRecoveryView {
     this.nodes = nodes;
   }
 
-  /** Sends the command to every worker in the layout and combines the responses by node. */
+  /** Sends the command to every process in the layout and combines the responses by node. */
   static async fetch(
     client: Pick<RemoteClient, "layout" | "admin">,
     command: LogRecoveryCommand,
@@ -39,8 +39,8 @@ export class CommitLogRecoveryView {
       client.admin(id, `commit-log-recovery.${command}`, {}, timeoutMs),
     );
     const nodes = nodesOf(layout.nodes).map(({ id, address }) => {
-      const workers = replies.filter(({ node }) => nodeOf(node.id) === id);
-      return { id, address, ...combineWorkers(workers) };
+      const processes = replies.filter(({ node }) => nodeOf(node.id) === id);
+      return { id, address, ...combineProcesses(processes) };
     });
     return new CommitLogRecoveryView(layout, nodes);
   }
@@ -73,8 +73,8 @@ export class CommitLogRecoveryView {
   }
 }
 
-/** A node counts as down if any of its workers is. */
-function combineWorkers(
+/** A node counts as down if any of its processes is. */
+function combineProcesses(
   replies: readonly NodeReply<LogRecoveryReport>[],
 ): Omit<CommitLogRecoveryDocument, "id" | "address"> {
   const failed = replies.find(({ report }) => report === undefined);
@@ -90,8 +90,8 @@ function combineWorkers(
 
 function waitsByNode(waits: readonly LogRecoveryWait[]): readonly LogRecoveryWait[] {
   const combined = new Map<string, LogRecoveryWait>();
-  for (const { node: worker, reason, partitions } of waits) {
-    const node = nodeOf(worker);
+  for (const { node: member, reason, partitions } of waits) {
+    const node = nodeOf(member);
     const name = `${node} ${reason}`;
     const earlier = combined.get(name)?.partitions ?? 0;
     combined.set(name, { node, reason, partitions: earlier + partitions });

@@ -152,7 +152,7 @@ export function resolveTarget(view: HintsView, name: string): NodeId {
   const { layout } = view;
   const id = findTarget(view, name);
   if (id !== undefined) return id;
-  const members = [...layout.workers.keys()].map(nodeName).join(" ");
+  const members = [...layout.processCounts.keys()].map(nodeName).join(" ");
   throw new CommandError(
     EXIT.usage,
     `--target: cluster ${layout.clusterId} has no node or hint target ${JSON.stringify(name)}`,

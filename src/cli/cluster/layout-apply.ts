@@ -212,7 +212,7 @@ async function watchChange(
   progress.end();
   const elapsedMs = Math.round(performance.now() - startedAt);
   const { layout } = view;
-  const names = [...layout.workers.keys()].map(nodeName).join(" ");
+  const names = [...layout.processCounts.keys()].map(nodeName).join(" ");
   if (layout.change === undefined && layout.epoch >= epoch && !isApplied(layout)) {
     const problem = "the change was reverted or superseded by another change";
     const now = `cluster ${layout.clusterId} has members ${names} at epoch ${layout.epoch}`;

@@ -12,7 +12,7 @@ import { type NodeId, nodeName } from "../../core/model/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import type { StrategyName } from "../../core/model/ring/placement/strategies.ts";
-import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
+import { PROCESSES_MAX } from "../../core/model/ring/processes.ts";
 import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { type AdminFlags, assertDialable } from "../shared/flags.ts";
@@ -189,9 +189,9 @@ export function addressMismatches(
 function parseMembers(text: string): readonly MemberSettings[] {
   return text.split(",").map((item) => {
     const member = parseMember(item);
-    const { workers = 1 } = member ?? {};
-    if (workers < 1 || workers > WORKERS_MAX) {
-      throw new InvalidArgumentError(`A node has 1 to ${WORKERS_MAX} workers.`);
+    const { processes = 1 } = member ?? {};
+    if (processes < 1 || processes > PROCESSES_MAX) {
+      throw new InvalidArgumentError(`A node has 1 to ${PROCESSES_MAX} processes.`);
     }
     if (member !== undefined) return member;
     throw new InvalidArgumentError(`Expected id or id=host:port, got ${JSON.stringify(item)}.`);
@@ -240,11 +240,12 @@ export function nodeValueParser(
 
 function memberOf(input: MemberSettings, known: NodeSpec | undefined): NodeSpec {
   const { id, address = known?.address ?? "" } = input;
-  const { weight = known?.weight ?? 1, zone = known?.zone ?? "", workers = known?.workers } = input;
+  const { weight = known?.weight ?? 1, zone = known?.zone ?? "" } = input;
+  const processes = input.processes ?? known?.processes;
   const { region = known?.region } = input;
   const optional = {
     ...(region !== undefined && { region }),
-    ...(workers !== undefined && { workers }),
+    ...(processes !== undefined && { processes }),
   };
   return { id: id as NodeId, address, weight, zone, ...optional };
 }

@@ -47,7 +47,7 @@ const PAUSED = "no data moves until you run gramme layout resume or gramme layou
 
 export class ClusterLayoutView {
   readonly layout: Layout;
-  /** The same layout with whole nodes in place of their workers, for display. */
+  /** The same layout with whole nodes in place of their processes, for display. */
   readonly nodeLayout: Layout;
   /** The reports of the nodes that responded. */
   readonly reports: ReadonlyMap<NodeId, LayoutReport>;
@@ -115,7 +115,7 @@ export class ClusterLayoutView {
 
   /** Explains how to continue without the members that did not respond. */
   get removalRemedy(): string {
-    const down = [...this.layout.workers.keys()].filter((id) => this.problems.has(id));
+    const down = [...this.layout.processCounts.keys()].filter((id) => this.problems.has(id));
     if (down.length === 0) return "see gramme status";
     const kept = this.waits.filter(({ reason }) => reason === "only-copy").map(({ node }) => node);
     const { text } = adviseRemoval(this.layout, down, kept);
@@ -239,7 +239,7 @@ export function layoutDocument(view: ClusterLayoutView): object {
 
 function membersTable({
   nodeLayout: layout,
-  layout: { workers },
+  layout: { processCounts },
   problems,
 }: ClusterLayoutView): string {
   const { nodes, voters, change } = layout;
@@ -264,7 +264,7 @@ function membersTable({
     const up = isLeaving ? colorize("yellow", "leaving") : colorize("green", "up");
     const state = problems.has(id) ? colorize("red", "down") : up;
     const votes = isVoter.has(id) ? "yes" : "-";
-    const at = workers.get(id) === 1 ? address : `${address}/${workers.get(id)}`;
+    const at = processCounts.get(id) === 1 ? address : `${address}/${processCounts.get(id)}`;
     return [
       id,
       at,

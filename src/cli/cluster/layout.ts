@@ -99,7 +99,7 @@ function defineApply(command: Command): void {
     ["gramme layout apply --remove n1,n2 --accept-data-loss n1,n2", "both are gone for good"],
     ["gramme layout apply --add n3=db3:7400@rack-b*2", "in zone rack-b, with weight 2"],
     ["gramme layout apply --add n3=db3:7400@eu/rack-b", "in region eu; @eu/ has no zone"],
-    ["gramme layout apply --add n3=db3:7400/4", "a node that has --workers 4"],
+    ["gramme layout apply --add n3=db3:7400/4", "a node that has --processes 4"],
   ]);
   command.action((flags: ApplyFlags) =>
     withCluster(flags, (client) => applyLayout(client, flags, flags.timeout)),

@@ -122,17 +122,17 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
   }
   if (replica !== undefined) {
     const node = layout.nodeNamed(replica);
-    const workers = nodes.filter(({ id }) => {
+    const processes = nodes.filter(({ id }) => {
       return nodeOf(id) === node?.id && (partition === undefined || layout.isOwner(id, partition));
     });
-    if (node !== undefined && partition !== undefined && workers.length === 0) {
+    if (node !== undefined && partition !== undefined && processes.length === 0) {
       const problem = `--replica: ${replica} is not a replica of partition ${partition}`;
       const replicas = layout.owners(partition).map(nodeName).join(" or ");
       throw new CommandError(EXIT.usage, problem, `use ${replicas}`);
     }
-    if (workers.length > 0) return workers;
+    if (processes.length > 0) return processes;
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
-    const names = [...layout.workers.keys()].map(nodeName).join(" ");
+    const names = [...layout.processCounts.keys()].map(nodeName).join(" ");
     throw new CommandError(EXIT.usage, problem, `the members are ${names}`);
   }
   if (partition === undefined) return nodes;

@@ -59,7 +59,7 @@ async function check(client: RemoteClient, name: string, timeoutMs: number): Pro
   const layout = client.layout();
   const id = layout.nodeNamed(name)?.id;
   if (id === undefined) {
-    const names = [...layout.workers.keys()].map(nodeName).join(", ");
+    const names = [...layout.processCounts.keys()].map(nodeName).join(", ");
     throw new CommandError(EXIT.usage, `${name} is not a member`, `use one of ${names}`);
   }
   const replies = await queryAllNodes(layout.nodes, async (node) => {

@@ -8,7 +8,7 @@ import {
 } from "../../server/disk/convert-store.ts";
 import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
 import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
-import { readWorkerMarker, workerDirectory } from "../../server/disk/directory/worker-marker.ts";
+import { readProcessMarker, processDirectory } from "../../server/disk/directory/process-marker.ts";
 import { Progress } from "../shared/progress.ts";
 import { withDirectory } from "../inspect/inspect-store.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -42,21 +42,21 @@ export function defineConvert(command: Command): void {
     ["gramme convert data/n1 --engine rocksdb --skip-damaged", "save what is readable"],
   ]);
   command.action(async (dir: string, flags: ConvertFlags) => {
-    const workers = await withDirectory(dir, (first) => convertWorkers([first], flags));
-    if (flags.json) printJson({ engine: flags.engine, workers });
+    const processes = await withDirectory(dir, (first) => convertProcesses([first], flags));
+    if (flags.json) printJson({ engine: flags.engine, processes });
     else print(`start the node with --engine ${flags.engine}`);
   });
 }
 
-/** Locks the directories of the remaining workers, and then converts one after the other. */
-async function convertWorkers(
+/** Locks the directories of the remaining processes, and then converts one after the other. */
+async function convertProcesses(
   locked: readonly [DataDirectory, ...DataDirectory[]],
   flags: ConvertFlags,
 ): Promise<readonly Conversion[]> {
   const [{ path }] = locked;
-  if (locked.length < (readWorkerMarker(path) ?? 1)) {
-    const next = workerDirectory(path, locked.length);
-    return withDirectory(next, (directory) => convertWorkers([...locked, directory], flags));
+  if (locked.length < (readProcessMarker(path) ?? 1)) {
+    const next = processDirectory(path, locked.length);
+    return withDirectory(next, (directory) => convertProcesses([...locked, directory], flags));
   }
   const conversions: Conversion[] = [];
   for (const directory of locked) {

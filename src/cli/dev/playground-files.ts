@@ -1,5 +1,5 @@
 /**
- * Collects the files of the playground, for `gramme dev` and for a static folder. Its worker runs
+ * Collects the files of the playground, for `gramme dev` and for a static folder. Its thread runs
  * the chunks of the package itself, so the package contains the core only once.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -25,7 +25,7 @@ export function readPlaygroundFiles(): ReadonlyMap<string, string> {
   const dist = existsSync(new URL(PAGE, parent)) ? parent : new URL("../", parent);
   const read = (path: string): string => readFileSync(new URL(path, dist), "utf8");
   const files = new Map(readdirSync(new URL(PAGE, dist)).map((name) => [name, read(PAGE + name)]));
-  const chunks = new Set(["bundle/playground-worker.js"]);
+  const chunks = new Set(["bundle/playground-thread.js"]);
   for (const path of chunks) {
     const code = read(path).replace(/^\/\/# sourceMappingURL=.*$/m, "");
     files.set(path, code);

@@ -11,7 +11,7 @@ import type { SegmentPosition } from "../../core/storage/log-engine/segment.ts";
 import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
 import { discardSecondaryIndexes, withStore } from "../../server/disk/offline-store.ts";
-import { readWorkerMarker } from "../../server/disk/directory/worker-marker.ts";
+import { readProcessMarker } from "../../server/disk/directory/process-marker.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -86,9 +86,9 @@ export function defineInspect(command: Command): void {
       await withDirectory(dir, (directory) => accept(directory, flags));
     }
     const store = await withDirectory(dir, (directory) => inspect(directory, flags));
-    const workers = readWorkerMarker(dir);
-    if (workers !== undefined) {
-      printStderr(`this covers worker 0 of ${workers}; also inspect each ${join(dir, "worker-N")}`);
+    const count = readProcessMarker(dir);
+    if (count !== undefined) {
+      printStderr(`this covers process 0 of ${count}; also inspect each ${join(dir, "process-N")}`);
     }
     if (store.verdict === "damaged") process.exitCode = EXIT.damaged;
   });

@@ -13,7 +13,7 @@ import { formatDuration } from "../shared/output.ts";
 const BUFFERED_BYTES_MAX = 4 * 1024 * 1024;
 const NOTIFY_TIMEOUT_MS = 5_000;
 
-/** Returns the log of this process. `id` names its node, or one worker of it. */
+/** Returns the log of this process. `id` names its node, or one process of it. */
 export function startNodeLog(id: string, settings?: Pick<NodeLog, "level" | "slowMs">): NodeLog {
   const { stderr } = process;
   let dropped = 0;

@@ -33,7 +33,7 @@ import {
 } from "../../server/config/setting.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
-import { checkWorkers } from "../../server/config/worker-settings.ts";
+import { checkProcesses } from "../../server/config/divide-settings.ts";
 import { hasIdentityFile } from "../../server/disk/directory/data-directory.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -88,11 +88,11 @@ export async function readStartConfig(command: Command): Promise<ResolvedConfig>
   }
   const file = command.getOptionValue("config") as string | undefined;
   if (
-    Number(configured.get("workers")?.value) > 1 &&
+    Number(configured.get("processes")?.value) > 1 &&
     file !== undefined &&
     !statSync(file).isFile()
   ) {
-    const problem = `--config ${file}: every worker reads it, so it must be a regular file`;
+    const problem = `--config ${file}: every process reads it, so it must be a regular file`;
     throw new CommandError(EXIT.usage, problem);
   }
   addStoredEngine(configured);
@@ -184,8 +184,8 @@ export function checkSettings(
       ...toObject(configured, nodeSettings),
       ...extra,
     } as NodeSettings;
-    const resolved = resolveSettings(node, processSettings.workers);
-    checkWorkers(processSettings, resolved);
+    const resolved = resolveSettings(node, processSettings.processes);
+    checkProcesses(processSettings, resolved);
     rejectInsecureListen(node);
     rejectExposedGateways(processSettings);
     checkStatefulSet(processSettings, resolved);

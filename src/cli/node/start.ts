@@ -16,7 +16,7 @@
  *
  * On SIGHUP, it reloads its settings (see `settings-reloader.ts`).
  *
- * With `--workers`, this process supervises one copy of itself per worker (see `supervisor.ts`).
+ * With `--processes`, this process supervises several copies of itself (see `supervisor.ts`).
  *
  * With `--statefulset`, a pod that is removed by a scale-down hands over its data first, and a
  * pod that restarts waits until the cluster can do without it.
@@ -26,8 +26,8 @@ import type { Command } from "commander";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
 import { joinsAgain } from "../../core/cluster/startup/join.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, workerId } from "../../core/model/node-id.ts";
-import { workerAddress } from "../../core/model/ring/node-layout.ts";
+import { isOtherNode, memberIdOf } from "../../core/model/node-id.ts";
+import { processAddress } from "../../core/model/ring/node-layout.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
 import type { ProcessSettings } from "../../server/config/process-settings.ts";
 import { drainHints } from "../../server/lifecycle/drain-hints.ts";
@@ -53,7 +53,7 @@ import {
 } from "./process-output.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 import { SettingsReloader } from "./settings-reloader.ts";
-import type { WorkerGroup } from "./worker-group.ts";
+import type { ProcessGroup } from "./process-group.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
 
@@ -71,10 +71,8 @@ export function defineStart(command: Command): void {
   command.action(async () => {
     try {
       const config = await readStartConfig(command);
-      const log = startNodeLog(
-        workerId(config.node.id, await workerIndex(config)),
-        config.process.log,
-      );
+      const id = memberIdOf(config.node.id, await ownIndex(config));
+      const log = startNodeLog(id, config.process.log);
       const reloader = new SettingsReloader(command, config, log);
       await start(config, log, reloader).catch((error: unknown) => logFailure(log, error));
     } finally {
@@ -86,14 +84,14 @@ export function defineStart(command: Command): void {
 /** Listening for the end of the IPC channel keeps the process alive. */
 async function closeParentChannel(): Promise<void> {
   if (!process.connected) return;
-  // In a worker, `process.disconnect` would exit at once, with code 0.
+  // In a child process, `process.disconnect` would exit at once, with code 0.
   const { default: cluster } = await import("node:cluster");
   (cluster.worker ?? process).disconnect();
 }
 
-/** The supervisor logs under the node's name, like worker 0. */
-async function workerIndex({ resolved }: ResolvedConfig): Promise<number> {
-  if (resolved.workers === 1) return 0;
+/** The supervisor logs under the node's name, like process 0. */
+async function ownIndex({ resolved }: ResolvedConfig): Promise<number> {
+  if (resolved.processes === 1) return 0;
   const { default: cluster } = await import("node:cluster");
   return (cluster.worker?.id ?? 1) - 1;
 }
@@ -104,27 +102,27 @@ async function start(
   reloader: SettingsReloader,
 ): Promise<void> {
   const { tls } = config.node;
-  const { workers, maxMemory, storage } = config.resolved;
+  const { processes, maxMemory, storage } = config.resolved;
   let gateways = new Gateways(log);
-  let group: WorkerGroup | undefined;
-  if (workers > 1) {
+  let group: ProcessGroup | undefined;
+  if (processes > 1) {
     const { default: cluster } = await import("node:cluster");
-    if (cluster.isPrimary) return (await import("./supervisor.ts")).superviseWorkers(config, log);
-    const { WorkerGroup: Group } = await import("./worker-group.ts");
+    if (cluster.isPrimary) return (await import("./supervisor.ts")).superviseProcesses(config, log);
+    const { ProcessGroup: Group } = await import("./process-group.ts");
     group = new Group(
-      workers,
+      processes,
       () => gateways.metrics(),
       () => reloader.reload(),
     );
     void group.leaving.then(() => gateways.leave());
   }
   process.on("SIGHUP", () => (group === undefined ? reloader.reload() : group.requestReload()));
-  const worker = group?.index ?? 0;
+  const index = group?.index ?? 0;
   reportUnencryptedTokens(log, config.process, config.node);
-  applyHeapPolicy(maxMemory / workers);
+  applyHeapPolicy(maxMemory / processes);
   const signal = waitForStopSignal(NODE_STOP_SIGNALS);
-  // Worker 0 acts for its pod.
-  const scaler = worker === 0 ? await createScaler(config, log) : undefined;
+  // Process 0 acts for its pod.
+  const scaler = index === 0 ? await createScaler(config, log) : undefined;
   let running: RunningNode | undefined;
   const onStarted = (node: RunningNode): void => void (running = node);
   const prepare = scaler?.prepareToStop.bind(scaler);
@@ -136,12 +134,12 @@ async function start(
     log.onEvent({ kind: "stopping" });
     beginStopping(log, config.process.shutdownTimeoutMs);
   });
-  if (storage !== undefined && worker === 0 && !config.configured.has("dataDir")) {
+  if (storage !== undefined && index === 0 && !config.configured.has("dataDir")) {
     log.onEvent({ kind: "default-directory-used", path: storage.dir });
   }
   try {
     scaler?.start();
-    const all = { ...config.process, tls, redis: redisOfWorker(config.process, worker) };
+    const all = { ...config.process, tls, redis: redisOfProcess(config.process, index) };
     const groupMetrics = group?.metrics.bind(group);
     for (let removedIn: Layout | undefined; ; gateways = new Gateways(log)) {
       await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
@@ -162,17 +160,17 @@ async function start(
   }
 }
 
-/** Cluster clients route by key, so each worker has its own port, unless one is published. */
-function redisOfWorker({ redis }: ProcessSettings, worker: number): ProcessSettings["redis"] {
+/** Cluster clients route by key, so each process has its own port, unless one is published. */
+function redisOfProcess({ redis }: ProcessSettings, index: number): ProcessSettings["redis"] {
   if (redis.cluster === undefined || redis.clusterPublished !== undefined) return redis;
-  return { ...redis, cluster: workerAddress(redis.cluster, worker) };
+  return { ...redis, cluster: processAddress(redis.cluster, index) };
 }
 
 interface RunDeps {
   readonly stop: Promise<void>;
   readonly log: NodeLog;
   readonly scaler: StatefulSetScaler | undefined;
-  readonly group: WorkerGroup | undefined;
+  readonly group: ProcessGroup | undefined;
   readonly reloader: SettingsReloader;
   readonly onStarted: (node: RunningNode) => void;
   readonly removedIn: Layout | undefined;
@@ -204,7 +202,7 @@ async function run(
 ): Promise<Layout | undefined> {
   const reportStopped = (): undefined => {
     log.flush();
-    // The supervisor logs this when all workers have stopped.
+    // The supervisor logs this when all processes have stopped.
     if (group === undefined) log.onEvent({ kind: "stopped" });
   };
   let onRemoved = (): void => {};
@@ -222,7 +220,7 @@ async function run(
     log,
     onEvent,
     signal: startup.signal,
-    worker: group,
+    place: group,
     removedIn,
     ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
@@ -239,7 +237,7 @@ async function run(
   group?.shareReadiness(() => node.readiness.ownReasons);
   if ((group?.index ?? 0) === 0) void reportReadiness(node, log, startup.signal);
   node.host.onFatal((error) => exitAfterFailure(log, error));
-  // A pod that was removed stays idle until its scaler, which worker 0 has, ends it.
+  // A pod that was removed stays idle until its scaler, which process 0 has, ends it.
   await Promise.race([stop, statefulset === undefined ? removed : (scaler?.needsRestart ?? stop)]);
   const layout = node.host.layout();
   const isReturning =
@@ -268,7 +266,7 @@ async function startOrAbort(
     return await startNode(settings, { ...options, runProgram: runRedisProgram });
   } catch (error) {
     if (error instanceof StartupAbortedError) return undefined;
-    const listen = workerAddress(settings.listen, options.worker?.index ?? 0);
+    const listen = processAddress(settings.listen, options.place?.index ?? 0);
     throw listenFailure(error, "--listen", listen);
   }
 }

@@ -28,7 +28,7 @@ export function queryAllNodes<Report extends object>(
   );
 }
 
-/** Queries the status of every worker, and returns one reply per node. */
+/** Queries the status of every process, and returns one reply per node. */
 export async function queryStatuses(
   layout: Layout,
   query: (node: NodeId) => Promise<NodeStatus | CallFailure>,
@@ -40,7 +40,7 @@ export function repliesByNode(
   layout: Layout,
   replies: readonly NodeReply<NodeStatus>[],
 ): readonly NodeReply<NodeStatus>[] {
-  if (layout.workers.size === layout.nodes.length) return replies;
+  if (layout.processCounts.size === layout.nodes.length) return replies;
   const statuses = nodeStatuses(
     layout,
     replies.flatMap(({ report }) => report ?? []),

@@ -77,10 +77,10 @@ export interface ErrorDetails {
  * @example
  * ```ts
  * try {
- *   await locks.put("job:7", "worker-1", { ifAbsent: true });
+ *   await locks.put("job:7", "host-1", { ifAbsent: true });
  * } catch (error) {
  *   if (!GrammeError.is(error, "CONFLICT")) throw error;
- *   console.log("another worker holds the lock");
+ *   console.log("another host holds the lock");
  * }
  * ```
  */

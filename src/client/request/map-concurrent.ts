@@ -16,7 +16,7 @@ export async function mapConcurrent<Item, Result>(
 ): Promise<Result[]> {
   const results = new Array<Result>(items.length);
   let next = 0;
-  const worker = async (): Promise<void> => {
+  const loop = async (): Promise<void> => {
     while (next < items.length) {
       const index = next++;
       try {
@@ -27,6 +27,6 @@ export async function mapConcurrent<Item, Result>(
       }
     }
   };
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker));
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, loop));
   return results;
 }

@@ -3,7 +3,7 @@
  *
  *     db-3      the first member with the name db-3
  *     db-3~2    the next one, after db-3 was removed from the cluster
- *     db-3~w1   worker 1 of db-3, or db-3~2~w1 of the next one; worker 0 has the id of its node
+ *     db-3~p1   process 1 of db-3, or db-3~2~p1 of the next one; process 0 has the id of its node
  *
  * Operators and certificates use the name, which can be used again. Hints, votes and tombstone GC
  * refer to the id, which a cluster never uses twice. Both consist of ASCII characters that need no
@@ -19,7 +19,7 @@ const NAME_LENGTH_MAX = 58;
 const NODE_ID = /^[A-Za-z0-9._~-]+$/;
 const NAME = /^[A-Za-z0-9._-]+$/;
 const SEPARATOR = "~";
-const WORKER_SUFFIX = /~w([1-9][0-9]?)$/;
+const PROCESS_SUFFIX = /~p([1-9][0-9]?)$/;
 
 /**
  * Converts a trusted string, and fails an assertion if it is invalid. Validate untrusted input with
@@ -46,27 +46,27 @@ export function nodeName(id: string): string {
   return end < 0 ? id : id.slice(0, end);
 }
 
-/** Returns the id of the node to which a member belongs. It is also the id of its worker 0. */
+/** Returns the id of the node to which a member belongs. It is also the id of its process 0. */
 export function nodeOf(id: string): NodeId {
-  return id.replace(WORKER_SUFFIX, "") as NodeId;
+  return id.replace(PROCESS_SUFFIX, "") as NodeId;
 }
 
-export function workerOf(id: string): number {
-  return Number(WORKER_SUFFIX.exec(id)?.[1] ?? 0);
+export function processIndexOf(id: string): number {
+  return Number(PROCESS_SUFFIX.exec(id)?.[1] ?? 0);
 }
 
-export function workerId(node: string, worker: number): NodeId {
-  return (worker === 0 ? node : `${node}${SEPARATOR}w${worker}`) as NodeId;
+export function memberIdOf(node: string, index: number): NodeId {
+  return (index === 0 ? node : `${node}${SEPARATOR}p${index}`) as NodeId;
 }
 
-/** Whether `peer` is worker 0 of another node than that of `self`. */
+/** Whether `peer` is process 0 of another node than that of `self`. */
 export function isOtherNode(peer: string, self: string): boolean {
-  return workerOf(peer) === 0 && peer !== nodeOf(self);
+  return processIndexOf(peer) === 0 && peer !== nodeOf(self);
 }
 
-/** Like `nodeName`, but keeps the worker. A process knows this name before it has joined. */
+/** Like `nodeName`, but keeps the suffix. A process knows this name before it has joined. */
 export function memberName(id: string): string {
-  return workerId(nodeName(id), workerOf(id));
+  return memberIdOf(nodeName(id), processIndexOf(id));
 }
 
 /** Returns the id for a new member with this name. */

@@ -37,7 +37,7 @@ import {
 } from "../../net/admin-methods.ts";
 import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
-import { type ClusterMonitor, hasWorkers } from "./cluster-monitor.ts";
+import { type ClusterMonitor, isMultiProcess } from "./cluster-monitor.ts";
 import type { ServedNode } from "./gateway-backend.ts";
 
 /** The node that runs an admin call, and the client that the audit log names for it. */
@@ -52,8 +52,8 @@ export async function callAdmin<Method extends AdminMethod>(
   method: Method,
   params: object,
 ): Promise<AdminResult<Method>> {
-  if (/^(hints|repair)\./.test(method) && hasWorkers(host)) {
-    throw new GrammeError("INVALID_REQUEST", "this call would reach only one worker of the node", {
+  if (/^(hints|repair)\./.test(method) && isMultiProcess(host)) {
+    throw new GrammeError("INVALID_REQUEST", "this call would reach only one process of the node", {
       remedy:
         method === "hints.list"
           ? "Use gramme hints"
@@ -239,13 +239,13 @@ function toLayoutNode(
   member: DesiredMemberInput,
   known: NodeSpec | undefined,
 ): NodeSpec {
-  const { id, weight, zone = known?.zone ?? "", workers = known?.workers ?? 1 } = member;
+  const { id, weight, zone = known?.zone ?? "", processes = known?.processes ?? 1 } = member;
   const region = member.region || known?.region;
   const desired = {
     id,
     weight: weight || (known?.weight ?? 1),
     zone,
-    workers,
+    processes,
     ...(region && { region }),
   };
   if (known !== undefined) return { ...validateMember(path, desired), address: known.address };

@@ -69,13 +69,13 @@ export class ClusterMonitor {
     return (await this.#poll()).nodes.flatMap(({ report }) => report ?? []);
   }
 
-  /** Returns the status of this node. With several workers, it comes from a recent poll. */
+  /** Returns the status of this node. With several processes, it comes from a recent poll. */
   async ownStatus(): Promise<NodeStatus> {
     const { host } = this.#node;
-    if (!hasWorkers(host)) return this.#node.status();
+    if (!isMultiProcess(host)) return this.#node.status();
     const status = (await this.statuses()).find(({ id }) => id === nodeOf(host.id));
     if (status !== undefined) return status;
-    throw new GrammeError("UNAVAILABLE", "a worker of this node did not respond", {
+    throw new GrammeError("UNAVAILABLE", "a process of this node did not respond", {
       retryable: true,
     });
   }
@@ -210,8 +210,8 @@ export class ClusterMonitor {
   }
 }
 
-export function hasWorkers(host: Host): boolean {
-  return (host.layout().workers.get(nodeOf(host.id)) ?? 1) > 1;
+export function isMultiProcess(host: Host): boolean {
+  return (host.layout().processCounts.get(nodeOf(host.id)) ?? 1) > 1;
 }
 
 /** Merges logs, with the newest first. An event that several nodes recorded is kept once. */

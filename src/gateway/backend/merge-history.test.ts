@@ -61,7 +61,7 @@ test("history: it adds up members that started at different times", (t) => {
   members.start("n0");
   members.run(10_500);
   members.start("n1");
-  members.start("n1~w1");
+  members.start("n1~p1");
   members.run(10_000);
   const { samples, nodes, unreachable } = members.merge("5m");
   assert.deepEqual(
@@ -85,7 +85,7 @@ test("history: it adds up members that started at different times", (t) => {
     nodes.map(({ id, readsPerSecond }) => `${id} ${readsPerSecond}`),
     ["n0 100", "n1 200"],
   );
-  assert.deepEqual([unreachable, members.merge("5m", "n1~w1").unreachable], [[], ["n1"]]);
+  assert.deepEqual([unreachable, members.merge("5m", "n1~p1").unreachable], [[], ["n1"]]);
 
   members.run(3_500);
   assert.deepEqual(members.merge("5m").samples.slice(0, 9), samples.slice(0, 9));

@@ -44,8 +44,8 @@ export function mergeHistory(
   }
   const ids = [...new Set(members.map(({ id }) => nodeOf(id)))];
   const nodes = ids.flatMap((id) => {
-    const workers = members.filter((member) => nodeOf(member.id) === id);
-    const load = loadBetween(workers, SPAN_TIMES["5m"].stepMs, 0);
+    const processes = members.filter((member) => nodeOf(member.id) === id);
+    const load = loadBetween(processes, SPAN_TIMES["5m"].stepMs, 0);
     return load === undefined ? [] : [{ id, ...load }];
   });
   const silent = members.filter(({ readings }) => readings === undefined);

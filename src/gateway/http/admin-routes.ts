@@ -28,7 +28,7 @@ const MEMBER = v.strictObject({
   weight: v.exactOptional(COUNT),
   zone: v.exactOptional(v.string()),
   region: v.exactOptional(v.string()),
-  workers: v.exactOptional(COUNT),
+  processes: v.exactOptional(COUNT),
 });
 const DESIRED_LAYOUT = v.strictObject({
   members: v.array(MEMBER),

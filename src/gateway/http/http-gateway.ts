@@ -39,7 +39,7 @@ import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
 
 interface HttpOptions extends GatewayOptions<HttpLimits> {
-  /** For a node with several workers: returns the metrics of all of them. */
+  /** For a node with several processes: returns the metrics of all of them. */
   readonly groupMetrics?: (() => Promise<string>) | undefined;
 }
 

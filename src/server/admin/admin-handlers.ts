@@ -212,7 +212,7 @@ function hasAllRows(host: Host, partitions: readonly number[]): boolean {
   });
 }
 
-/** A command for a node applies to the hints for each of its workers. */
+/** A command for a node applies to the hints for each of its processes. */
 function commandHints(host: Host, kind: "deliver" | "drop", node: NodeId | undefined): HintReport {
   if (node === undefined) return truncateHints(host.hints({ kind: "deliver", target: undefined }));
   const stored = host.hints({ kind: "list" }).targets.map(({ target }) => target);

@@ -21,14 +21,14 @@ test("member: parses and formats the short form, with optional address, zone and
   }
 });
 
-test("member: the number of workers is listed for all peers or for none", () => {
-  const workersOf = (list: string): unknown => {
+test("member: the number of processes is listed for all peers or for none", () => {
+  const processesOf = (list: string): unknown => {
     const peers = list.split(",").map((word) => parseMember(word)!);
-    const members = validateMembers({ id: "a", address: "a:1", workers: 4 }, peers, []);
-    return members.map(({ workers }) => workers);
+    const members = validateMembers({ id: "a", address: "a:1", processes: 4 }, peers, []);
+    return members.map(({ processes }) => processes);
   };
-  assert.deepEqual(workersOf("a=a:1,b=b:1"), [4, 4]);
-  assert.deepEqual(workersOf("a=a:1/4,b=b:1/8"), [4, 8]);
-  assert.throws(() => workersOf("a=a:1,b=b:1/8"), /no number of workers, but b has one/);
-  assert.throws(() => workersOf("a=a:1/4,b=b:1"), /no number of workers, but a has one/);
+  assert.deepEqual(processesOf("a=a:1,b=b:1"), [4, 4]);
+  assert.deepEqual(processesOf("a=a:1/4,b=b:1/8"), [4, 8]);
+  assert.throws(() => processesOf("a=a:1,b=b:1/8"), /no number of processes, but b has one/);
+  assert.throws(() => processesOf("a=a:1/4,b=b:1"), /no number of processes, but a has one/);
 });

@@ -7,7 +7,7 @@ import { WEIGHT_MAX } from "../../core/model/ring/layout.ts";
 import { checkNodeName, type NodeId } from "../../core/model/node-id.ts";
 import { membersOf, type NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { locationOf, REGION_PATTERN } from "../../core/model/ring/regions.ts";
-import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
+import { PROCESSES_MAX } from "../../core/model/ring/processes.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { section, validate } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
@@ -32,8 +32,8 @@ export interface MemberSettings {
   readonly zone?: string;
   /** Region, such as a data center. Set it on all members or none. Default: none. */
   readonly region?: string;
-  /** The member's `--workers`. Set it on all members or none. Default: that of this node. */
-  readonly workers?: number;
+  /** The member's `--processes`. Set it on all members or none. Default: that of this node. */
+  readonly processes?: number;
 }
 
 export const NODE_ID: SettingSchema<string> = checkedText(
@@ -41,7 +41,7 @@ export const NODE_ID: SettingSchema<string> = checkedText(
   checkNodeName,
 );
 export const WEIGHT: SettingSchema<number> = integer(1, WEIGHT_MAX);
-export const WORKERS: SettingSchema<number> = integer(1, WORKERS_MAX);
+export const PROCESSES: SettingSchema<number> = integer(1, PROCESSES_MAX);
 export const ZONE: SettingSchema<string> = text(
   "a name like rack-4, with up to 64 characters of A-Z a-z 0-9 . _ -",
   /^[A-Za-z0-9._-]{0,64}$/,
@@ -57,7 +57,7 @@ const MEMBER_OBJECT = section<MemberSettings>({
   weight: v.optional(WEIGHT),
   zone: v.optional(ZONE),
   region: v.optional(REGION),
-  workers: v.optional(WORKERS),
+  processes: v.optional(PROCESSES),
 });
 
 /** A member as an object, or in the short form that `parseMember` reads. */
@@ -87,22 +87,22 @@ export function validateMembers(
   peers: readonly MemberSettings[],
   seeds: readonly string[],
 ): readonly NodeSpec[] {
-  checkWorkersListed(peers);
+  checkProcessesListed(peers);
   const members = new Map<string, NodeSpec>([[self.id, toLayoutNode(self)]]);
   for (const [index, peer] of peers.entries()) {
     const path = `peers[${index}].`;
-    const { workers = 1 } = self;
+    const { processes = 1 } = self;
     if (peer.id === self.id) {
-      if ((peer.workers ?? workers) === workers) continue;
-      const problem = `this node has --workers ${workers}`;
+      if ((peer.processes ?? processes) === processes) continue;
+      const problem = `this node has --processes ${processes}`;
       throw new SettingsError(
-        `${path}workers`,
-        peer.workers,
+        `${path}processes`,
+        peer.processes,
         problem,
         "use the same number in both",
       );
     }
-    const member = toLayoutNode({ workers, ...peer });
+    const member = toLayoutNode({ processes, ...peer });
     if (member.address === "" && seeds.length === 0) {
       const problem = `there are no seeds through which to discover ${member.id}`;
       throw new SettingsError(`${path}address`, "", problem, "set its address, or set seeds");
@@ -132,16 +132,16 @@ export function validateMembers(
 }
 
 /** The default is the local number, so a partial list would give each node a different layout. */
-function checkWorkersListed(peers: readonly MemberSettings[]): void {
-  const listed = peers.find(({ workers }) => workers !== undefined);
-  const index = peers.findIndex(({ workers }) => workers === undefined);
+function checkProcessesListed(peers: readonly MemberSettings[]): void {
+  const listed = peers.find(({ processes }) => processes !== undefined);
+  const index = peers.findIndex(({ processes }) => processes === undefined);
   if (listed === undefined || index < 0) return;
   const peer = peers[index]!;
   throw new SettingsError(
     `peers[${index}]`,
     formatMember(peer),
-    `it has no number of workers, but ${listed.id} has one`,
-    `set the number on every member, as in ${formatMember({ ...peer, workers: 1 })}`,
+    `it has no number of processes, but ${listed.id} has one`,
+    `set the number on every member, as in ${formatMember({ ...peer, processes: 1 })}`,
   );
 }
 
@@ -198,7 +198,7 @@ export function validateMember(path: string, member: MemberSettings): NodeSpec {
 }
 
 /**
- * Parses `n1=10.0.0.1:7400/4@rack-a*2`: an id, then an optional address, number of workers, zone
+ * Parses `n1=10.0.0.1:7400/4@rack-a*2`: an id, then an optional address, number of processes, zone
  * and weight. A region comes before the zone, as in `@eu/rack-a`, or alone, as in `@eu/`. Returns
  * undefined if the text has another form.
  */
@@ -207,12 +207,12 @@ export function parseMember(word: string): MemberSettings | undefined {
     word.trim(),
   );
   if (match === null) return undefined;
-  const [, id = "", address, workers, location, weight] = match;
+  const [, id = "", address, processes, location, weight] = match;
   const [, region, zone] = location === undefined ? [] : /^(?:([^/]*)\/)?(.+)?$/s.exec(location)!;
   return {
     id,
     ...(address !== undefined && { address }),
-    ...(workers !== undefined && { workers: Number(workers) }),
+    ...(processes !== undefined && { processes: Number(processes) }),
     ...(zone !== undefined && { zone }),
     ...(region !== undefined && { region }),
     ...(weight !== undefined && { weight: Number(weight) }),
@@ -220,9 +220,9 @@ export function parseMember(word: string): MemberSettings | undefined {
 }
 
 export function formatMember(member: MemberSettings): string {
-  const { id, address, weight, workers } = member;
+  const { id, address, weight, processes } = member;
   const location = locationOf(member);
-  const at = (address ? `=${address}` : "") + (workers ? `/${workers}` : "");
+  const at = (address ? `=${address}` : "") + (processes ? `/${processes}` : "");
   return `${id}${at}${location && `@${location}`}${weight === undefined ? "" : `*${weight}`}`;
 }
 
@@ -232,8 +232,8 @@ export function formatNode({ weight, ...node }: NodeSpec): string {
 }
 
 function toLayoutNode(member: MemberSettings): NodeSpec {
-  const { id, address, weight = 1, zone = "", region, workers = 1 } = member;
+  const { id, address, weight = 1, zone = "", region, processes = 1 } = member;
   const canonical = address === undefined ? "" : formatAddress(parseAddress(address) as Address);
-  const optional = { ...(region !== undefined && { region }), ...(workers > 1 && { workers }) };
+  const optional = { ...(region !== undefined && { region }), ...(processes > 1 && { processes }) };
   return { id: id as NodeId, address: canonical, weight, zone, ...optional };
 }

@@ -136,8 +136,8 @@ export interface ResolvedSettings {
   readonly listen: Address;
   readonly advertise: Address;
   readonly members: readonly NodeSpec[];
-  /** The number of workers of this node. See `settingsOfWorker`. */
-  readonly workers: number;
+  /** The number of processes of this node. See `divideSettings`. */
+  readonly processes: number;
   readonly seeds: readonly string[];
   /** The seeds to poll for a layout. Empty if `members` defines the initial layout. */
   readonly join: readonly string[];
@@ -393,7 +393,7 @@ const NODE = section({
 });
 
 /** Throws a SettingsError for the first invalid setting. */
-export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSettings {
+export function resolveSettings(given: NodeSettings, processes = 1): ResolvedSettings {
   const input = withKademlia(given);
   const values = validate(NODE, withoutCustomEngine(input));
   const { peers = [], clusterId, secret, partitions, placement, virtualNodes, limits } = values;
@@ -404,7 +404,8 @@ export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSetti
   if (!isBootstrap) checkJoin(input, join);
   const seeds = normalizeSeeds([...(values.seeds ?? []), ...join]);
   const advertise = advertisedAddress({ ...values, peers, seeds });
-  const members = validateMembers({ ...ownMember(input, peers, advertise), workers }, peers, seeds);
+  const self = { ...ownMember(input, peers, advertise), processes };
+  const members = validateMembers(self, peers, seeds);
   // A Kademlia cluster starts with one node, and adds replicas as nodes join.
   const expectedMembers = values.kademlia ? Infinity : initialMembers.length || members.length;
   const replicas = resolveReplicas(values.replicas, expectedMembers);
@@ -421,7 +422,7 @@ export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSetti
   }
   checkLimits(limits, config);
   const { tokens, tls } = values;
-  const hasPeers = values.kademlia || members.length > 1 || seeds.length > 0 || workers > 1;
+  const hasPeers = values.kademlia || members.length > 1 || seeds.length > 0 || processes > 1;
   if (hasPeers) requirePeerAuthentication({ tokens, secret, tls });
   if (input.virtualNodes !== undefined && placement === "balanced") {
     const problem = "applies only to the placements ring and xor";
@@ -437,7 +438,7 @@ export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSetti
     listen: validateAddress("listen", values.listen),
     advertise,
     members,
-    workers,
+    processes,
     seeds,
     join,
     autoJoin: values.autoJoin === true || isBootstrap,

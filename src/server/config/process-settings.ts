@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { LOG_LEVELS, SLOW_MS_DEFAULT } from "./log-level.ts";
-import { WORKERS } from "./member-settings.ts";
+import { PROCESSES } from "./member-settings.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import { OVERLAY } from "./overlay-settings.ts";
 import {
@@ -104,12 +104,12 @@ const LOG = section({
 });
 
 export const PROCESS = section({
-  workers: setting(
-    WORKERS,
+  processes: setting(
+    PROCESSES,
     1,
     "Number of processes that share the work of this node, one per core",
     {
-      flag: "--workers <count>",
+      flag: "--processes <count>",
       help: "Node",
       howToChange: "replace the node with `gramme layout apply --replace`",
     },

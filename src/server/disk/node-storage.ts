@@ -10,7 +10,7 @@
  *     DIR/place-0, place-1           the boot marker, which detects copies and restores
  *     DIR/format-2 …                 the format version, once an upgrade has been finalized
  *     DIR/handed-over-ID             a removed member's rows may be deleted (`handover-marker.ts`)
- *     DIR/workers-4, worker-1/ …     only with several workers (`worker-marker.ts`)
+ *     DIR/processes-4, process-1/ …  only with several processes (`process-marker.ts`)
  *     DIR/layout                     the initial layout
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/log/ · rocksdb/ · lmdb/    the rows; only `gramme convert` changes the engine
@@ -65,7 +65,7 @@ import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./directory/boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
-import { claimForWorkers } from "./directory/worker-marker.ts";
+import { claimForProcesses } from "./directory/process-marker.ts";
 import type { LogEngineActivity } from "../../core/storage/log-engine/activity.ts";
 import type { DiskSpace } from "../../core/node/reports/status.ts";
 import { measureDiskSpace } from "./disk-space.ts";
@@ -76,9 +76,9 @@ export interface StorageOwner {
   readonly nodeId: string;
   /** The parameters that determine key placement, as one line. See `layout-file.ts`. */
   readonly layout: string;
-  /** The number of workers whose data is in this directory. Default: 1. */
-  readonly workers?: number;
-  /** The memory budget of this worker, from which the engine sizes its caches. */
+  /** The number of processes whose data is in this directory. Default: 1. */
+  readonly processes?: number;
+  /** The memory budget of this process, from which the engine sizes its caches. */
   readonly memoryBytes?: number;
 }
 
@@ -174,7 +174,7 @@ export class NodeStorage {
   ): Promise<NodeStorage> {
     const directory = await openDataDirectory(settings.dir);
     try {
-      claimForWorkers(directory.path, named.workers ?? 1);
+      claimForProcesses(directory.path, named.processes ?? 1);
       const { stored } = directory.identityFile;
       const storedId = stored.kind === "found" ? stored.identity.nodeId : "";
       const isOwn = memberName(storedId) === named.nodeId;

@@ -202,7 +202,7 @@ class OpenedLog implements OpenedEngine {
   readonly #log: RecoveredSegments;
   readonly #settings: StorageSettings;
   #engine: LogEngine | undefined = undefined;
-  #worker: LogEngineRunner | undefined = undefined;
+  #runner: LogEngineRunner | undefined = undefined;
   #syncTimer: NodeJS.Timeout | undefined = undefined;
   #schedule: ScrubSchedule | undefined = undefined;
   #closing: Promise<"done" | DiskError> | undefined = undefined;
@@ -240,7 +240,7 @@ class OpenedLog implements OpenedEngine {
   start(events: EngineEvents, job: () => BackgroundJob | undefined = () => undefined): Engine {
     const engine = new LogEngine(this.#disk, this.#options, this.#log, events);
     this.#engine = engine;
-    this.#worker = new LogEngineRunner(engine, job);
+    this.#runner = new LogEngineRunner(engine, job);
     this.#schedule = new ScrubSchedule(
       {
         scrub: (from, done) => engine.scrub(done, Number(from) || 0),
@@ -255,7 +255,7 @@ class OpenedLog implements OpenedEngine {
   }
 
   close(): Promise<"done" | DiskError> {
-    this.#worker?.stop();
+    this.#runner?.stop();
     clearInterval(this.#syncTimer);
     this.#schedule?.stop();
     this.#closing ??= new Promise((closed) => this.#disk.close(closed));

@@ -16,7 +16,7 @@ import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, workerOf } from "../../core/model/node-id.ts";
+import { type NodeId, processIndexOf } from "../../core/model/node-id.ts";
 import type { CoreSettings } from "../../core/node/node-deps.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/repair/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/repair/tombstone-gc/config.ts";
@@ -69,12 +69,12 @@ export function openStorage(
 ): Promise<NodeStorage | undefined> {
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
-  const workers = workerOf(id) === 0 ? settings.workers : 1;
+  const processes = processIndexOf(id) === 0 ? settings.processes : 1;
   const owner = {
     clusterId,
     nodeId: id,
     layout: describeLayout(settings),
-    workers,
+    processes,
     memoryBytes: settings.maxMemory,
   };
   return NodeStorage.open(storage, owner, memberId);

@@ -32,8 +32,8 @@ export interface NodeReadinessDeps {
   readonly config: Pick<NodeConfig, "r" | "w">;
   readonly peers: () => readonly Pick<PeerStatus, "id" | "state" | "problem">[];
   readonly now: () => number;
-  /** Set if the node has several workers. It is ready when all of them are. */
-  readonly worker?: { readonly index: number; notReady(): readonly string[] } | undefined;
+  /** Set if the node has several processes. It is ready when all of them are. */
+  readonly place?: { readonly index: number; notReady(): readonly string[] } | undefined;
 }
 
 const GRACE_MS = 3_000;
@@ -53,13 +53,13 @@ export class NodeReadiness {
 
   /** The reasons that the node is not ready. Empty when it is ready. */
   get reasons(): readonly string[] {
-    const { worker } = this.#deps;
-    if (worker === undefined) return this.ownReasons;
-    const own = this.ownReasons.map((reason) => `worker ${worker.index}: ${reason}`);
-    return [...own, ...worker.notReady()];
+    const { place } = this.#deps;
+    if (place === undefined) return this.ownReasons;
+    const own = this.ownReasons.map((reason) => `process ${place.index}: ${reason}`);
+    return [...own, ...place.notReady()];
   }
 
-  /** The reasons that apply to this process, without those of the other workers. */
+  /** The reasons that apply to this process, without those of the others. */
   get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;

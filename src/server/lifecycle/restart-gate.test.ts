@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId, workerOf } from "../../core/model/node-id.ts";
+import { nodeId, processIndexOf } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { RestartGate } from "./restart-gate.ts";
@@ -116,14 +116,14 @@ test("restart gate: pods that are all deleted stop within seconds, with any sign
   }
 });
 
-test("restart gate: a pod counts as full if any of its workers is", async () => {
+test("restart gate: a pod counts as full if any of its processes is", async () => {
   const nodes = ["db-0", "db-1", "db-2"].map((name) => {
-    return { id: nodeId(name), address: "", weight: 1, zone: "", workers: 2 };
+    return { id: nodeId(name), address: "", weight: 1, zone: "", processes: 2 };
   });
   const head = { epoch: 1, clusterId: "shop", replicas: 3, partitionCount: 16, nodes };
   const layout = planLayout(balancedPlacement, head) as Layout;
   const [own, ...others] = layout.nodes.map(({ id }): NodeCondition => {
-    return { ...HEALTHY, id, full: workerOf(id) === 1 ? "memory" : null };
+    return { ...HEALTHY, id, full: processIndexOf(id) === 1 ? "memory" : null };
   });
   const gate = new RestartGate({
     layout: () => layout,

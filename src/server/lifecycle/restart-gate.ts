@@ -99,10 +99,10 @@ function temporaryReasons(
     return { ...HEALTHY, id, r, w, volatileHints };
   });
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
-  const workers = members.filter(({ id }) => nodeOf(id) === nodeOf(own.id));
+  const processes = members.filter(({ id }) => nodeOf(id) === nodeOf(own.id));
   const ignored: Partial<NodeCondition> = {
-    ...(workers.some((each) => writeDefectOf(each) !== undefined) && { full: null }),
-    ...(workers.some((each) => each.stalledWriteMs > 0) && { stalledWriteMs: 0 }),
+    ...(processes.some((each) => writeDefectOf(each) !== undefined) && { full: null }),
+    ...(processes.some((each) => each.stalledWriteMs > 0) && { stalledWriteMs: 0 }),
   };
   const judged = members.map((each) => ({ ...each, ...ignored }));
   const { reasons } = checkSafeToStop(layout, own.id, judged);

@@ -2,7 +2,7 @@
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, workerOf } from "../../core/model/node-id.ts";
+import { type NodeId, processIndexOf } from "../../core/model/node-id.ts";
 import type { NodeCondition } from "../../core/node/condition.ts";
 import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
@@ -26,7 +26,7 @@ import {
   resolveSettings,
   initialLayout,
 } from "../config/node-settings.ts";
-import { settingsOfWorker } from "../config/worker-settings.ts";
+import { divideSettings } from "../config/divide-settings.ts";
 import { hasIdentityFile } from "../disk/directory/data-directory.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -53,7 +53,7 @@ import { NodeReadiness } from "./node-readiness.ts";
 import { RestartGate } from "./restart-gate.ts";
 import { StartupDriver } from "./startup-driver.ts";
 import type { StartupContext } from "./startup-context.ts";
-import { assertWorkerCount, watchWorkerCount } from "./worker-count.ts";
+import { assertProcessCount, watchProcessCount } from "./process-count.ts";
 
 export interface RunningNode {
   /** Accepts requests from this process. It matches the client's `Backend` interface. */
@@ -105,14 +105,14 @@ export interface StartOptions {
   readonly removedIn?: Layout | undefined;
   /** Without it, the node cannot coordinate the scripts and transactions of Redis clients. */
   readonly runProgram?: ProgramRunner;
-  /** Set if this process is one of several workers of the node. */
-  readonly worker?: WorkerPlace | undefined;
+  /** Set if the node has several processes. */
+  readonly place?: ProcessPlace | undefined;
 }
 
-export interface WorkerPlace {
+export interface ProcessPlace {
   readonly index: number;
   readonly count: number;
-  /** Returns the reasons that the other workers of the node are not ready. */
+  /** Returns the reasons that the other processes of the node are not ready. */
   notReady(): readonly string[];
 }
 
@@ -133,8 +133,8 @@ export async function startNode(
   options: StartOptions = {},
 ): Promise<RunningNode> {
   // 1. Validate the settings, including the placement, before anything is opened.
-  const { worker, joinBlocker, removedIn } = options;
-  const settings = settingsOfWorker(resolveSettings(input, worker?.count), worker?.index ?? 0);
+  const { place, joinBlocker, removedIn } = options;
+  const settings = divideSettings(resolveSettings(input, place?.count), place?.index ?? 0);
   rejectInsecureListen(input);
   initialLayout(settings);
   await loadTelemetry();
@@ -189,7 +189,7 @@ export async function startNode(
     // 5. Start the host, connect to the peers and serve clients. The format comes first, because a
     // joining node stores the layout before it has any peer.
     node.host.raiseFormat(clusterFormat);
-    return await serve(context, node, bound, joined, worker);
+    return await serve(context, node, bound, joined, place);
   } catch (error) {
     resolver.cancel?.();
     await Promise.allSettled([listener.stop(), driver ? driver.close() : storage?.close(true)]);
@@ -213,7 +213,7 @@ function eventSinks(
 
 function checkStoredLayout(layout: Layout, id: NodeId, settings: ResolvedSettings): void {
   if (layout.nodes.length > 1) requirePeerAuthentication(settings);
-  assertWorkerCount(layout, id, settings);
+  assertProcessCount(layout, id, settings);
 }
 
 function withCallbacks(node: CreatedNode, { runProgram, onFatal }: StartOptions): CreatedNode {
@@ -248,7 +248,7 @@ async function serve(
   { host, advertise, storage }: CreatedNode,
   bound: Address,
   joined: Layout | undefined,
-  worker: WorkerPlace | undefined,
+  place: ProcessPlace | undefined,
 ): Promise<RunningNode> {
   const { settings, socketEnv, listener, resolver, address } = context;
   const kademlia = settings.overlay && (await import("./kademlia.ts"));
@@ -256,7 +256,7 @@ async function serve(
     host,
     config: settings.config,
     peers: () => transport.peerStatuses(),
-    worker,
+    place,
     now: () => performance.now(),
   });
   const restartGate: RestartGate = new RestartGate({
@@ -295,7 +295,7 @@ async function serve(
     startsAlone: startsAlone(settings),
     certificate: certificateCondition(socketEnv.security?.expiresAt),
   });
-  watchWorkerCount(host, settings);
+  watchProcessCount(host, settings);
   watchAccessFiles(host, socketEnv);
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
   host.start();
@@ -390,7 +390,7 @@ const ACCESS_FILES_INTERVAL_MS = 1_000;
 
 /** See `RunningNode.reload`. */
 function reloadNode({ host, settings, socketEnv }: ReloadedNode, next: ResolvedSettings): void {
-  const { config, limits, maxMemory } = settingsOfWorker(next, workerOf(host.id));
+  const { config, limits, maxMemory } = divideSettings(next, processIndexOf(host.id));
   // The transport and the gateways hold these objects, and read them on each use.
   Object.assign(settings.config, config);
   Object.assign(settings.limits, limits);

@@ -32,7 +32,7 @@ import type { StartupContext } from "./startup-context.ts";
 import { StartupListener } from "./startup-listener.ts";
 import { StartupPoll } from "./startup-poll.ts";
 import { startupSettingsOf } from "./startup-settings.ts";
-import { assertWorkerCount } from "./worker-count.ts";
+import { assertProcessCount } from "./process-count.ts";
 
 /** `layout` replaces the one that follows from the settings. */
 type NodeFactory = (id: NodeId, storage: NodeStorage | undefined, layout?: Layout) => CreatedNode;
@@ -97,7 +97,7 @@ export class StartupDriver {
         return this.#startup.onOffered(step);
       case "become-member":
         await rejectDuplicateId(this.#context, step.member);
-        assertWorkerCount(step.layout, step.member.id, this.#context.settings);
+        assertProcessCount(step.layout, step.member.id, this.#context.settings);
         if (this.#storage === undefined || step.member.id !== this.#id) {
           await this.#reopen((this.#id = step.member.id));
         }
@@ -238,12 +238,12 @@ export class StartupDriver {
   }
 }
 
-/** Returns the size of the rows that one worker can store. Its directory may not exist yet. */
-function capacityOf({ storage, maxMemory, workers }: ResolvedSettings): number {
+/** Returns the size of the rows that one process can store. Its directory may not exist yet. */
+function capacityOf({ storage, maxMemory, processes }: ResolvedSettings): number {
   if (storage === undefined) return rowBytesMaxOf(maxMemory);
   let path = resolve(storage.dir);
   while (!existsSync(path) && path !== dirname(path)) path = dirname(path);
-  return (measureDiskSpace(path)?.freeBytes ?? Number.MAX_SAFE_INTEGER) / workers;
+  return (measureDiskSpace(path)?.freeBytes ?? Number.MAX_SAFE_INTEGER) / processes;
 }
 
 /**

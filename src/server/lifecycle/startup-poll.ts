@@ -15,7 +15,7 @@ import type { BootstrapReport, MemberReport, PollResult } from "../../core/clust
 import type { Startup } from "../../core/cluster/startup/startup.ts";
 import { memberName, type NodeId } from "../../core/model/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import { WORKERS } from "../config/member-settings.ts";
+import { PROCESSES } from "../config/member-settings.ts";
 import { parseSeed } from "../config/seed.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "../runtime/host.ts";
@@ -48,7 +48,7 @@ const BOOTSTRAP_STATUS = v.object({
       weight: v.number(),
       zone: v.string(),
       region: v.optional(v.string()),
-      workers: v.optional(WORKERS),
+      processes: v.optional(PROCESSES),
     }),
     shape: v.string(),
     isBeginning: v.boolean(),

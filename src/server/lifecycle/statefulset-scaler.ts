@@ -1,6 +1,6 @@
 /**
  * Makes the cluster follow the replica count of a Kubernetes StatefulSet. Every pod runs this loop,
- * in its worker 0, and the layout voters accept one of several identical proposals.
+ * in its process 0, and the layout voters accept one of several identical proposals.
  *
  *     read the count ─▶ planScaleDown ─▶ propose the next layout ─▶ wait ─▶ …
  *

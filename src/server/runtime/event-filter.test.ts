@@ -15,7 +15,7 @@ test("event filter: every condition applies before the limit", () => {
   const all = [
     stored({ kind: "peer-lost", peer: nodeId("n1") }, "warn", "Lost n1."),
     stored({ kind: "peer-lost", peer: nodeId("n10") }, "warn", "Lost n10."),
-    stored({ kind: "hint-stored", key: "a/b" as Key, target: nodeId("n2~w1") }, "info", "Stored."),
+    stored({ kind: "hint-stored", key: "a/b" as Key, target: nodeId("n2~p1") }, "info", "Stored."),
   ];
   const newest = (filter: EventFilter): string | undefined =>
     filterEvents(all, filter, 1).events[0]?.message;

@@ -16,7 +16,7 @@ import {
   isOtherNode,
   nodeName,
   type NodeId,
-  workerOf,
+  processIndexOf,
 } from "../../core/model/node-id.ts";
 import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { ClientFields } from "../../net/auth/access-events.ts";
@@ -45,8 +45,8 @@ export interface EventText {
 export class NodeState {
   /** The name of the node. */
   readonly self: string;
-  /** Worker 0 reports the events of the whole node. */
-  readonly isFirstWorker: boolean;
+  /** Process 0 reports the events of the whole node. */
+  readonly isFirstProcess: boolean;
   layout: Layout | undefined = undefined;
   isStopping = false;
   isRemoved = false;
@@ -57,7 +57,7 @@ export class NodeState {
 
   constructor(id: string) {
     this.self = nodeName(id);
-    this.isFirstWorker = workerOf(id) === 0;
+    this.isFirstProcess = processIndexOf(id) === 0;
   }
 }
 
@@ -118,7 +118,7 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   }),
   stopping: (_, node) => {
     node.isStopping = true;
-    return node.isFirstWorker ? info(`${node.self} is shutting down.`) : undefined;
+    return node.isFirstProcess ? info(`${node.self} is shutting down.`) : undefined;
   },
   "hints-undelivered": ({ hints }, { self }) =>
     warn(`${self} stops with ${formatCount(hints, "undelivered hint")}.`),
@@ -187,7 +187,7 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   "format-raised": ({ formatVersion }) =>
     info(`The upgrade to format version ${formatVersion} was finalized.`),
   removed: ({ clusterId, epoch, joinsAgain }, node) => {
-    const isNews = node.isFirstWorker && !node.isRemoved;
+    const isNews = node.isFirstProcess && !node.isRemoved;
     node.isRemoved = true;
     if (!isNews) return undefined;
     if (joinsAgain) {
@@ -328,14 +328,14 @@ function counted(level: LogLevel, start: string, noun: string, end: string): Eve
   return { level, series: end, message: (count) => `${start} ${formatCount(count, noun)} ${end}.` };
 }
 
-/** Every worker has the event, and one line is enough for the node. */
+/** Every process has the event, and one line is enough for the node. */
 function perNode<Event>(describe: Describe<Event>): Describe<Event> {
-  return (event, node) => (node.isFirstWorker ? describe(event, node) : undefined);
+  return (event, node) => (node.isFirstProcess ? describe(event, node) : undefined);
 }
 
-/** Two nodes have one connection for each pair of their workers. One of them stands for all. */
-function isBetweenNodes(peer: NodeId, { self, isFirstWorker }: NodeState): boolean {
-  return isFirstWorker && isOtherNode(peer, self) && nodeName(peer) !== self;
+/** Two nodes have one connection for each pair of their processes. One of them stands for all. */
+function isBetweenNodes(peer: NodeId, { self, isFirstProcess }: NodeState): boolean {
+  return isFirstProcess && isOtherNode(peer, self) && nodeName(peer) !== self;
 }
 
 function describePeerLoss({ peer }: EventOf<"peer-lost">, node: NodeState): EventText | undefined {
@@ -407,14 +407,14 @@ function describeLayoutChange(
   const before = node.layout;
   node.layout = layout;
   if (layout.nodeNamed(node.self) !== undefined) node.isRemoved = false;
-  if (before === undefined || !node.isFirstWorker) return undefined;
+  if (before === undefined || !node.isFirstProcess) return undefined;
   const message = describeLayout(layout);
   return message === describeLayout(before) ? undefined : info(message);
 }
 
-function describeLayout({ change, workers, ownersEach }: Layout): string {
+function describeLayout({ change, processCounts: nodes, ownersEach }: Layout): string {
   if (change === undefined) {
-    const shape = `${formatCount(workers.size, "node")} and ${formatCount(ownersEach, "replica")}`;
+    const shape = `${formatCount(nodes.size, "node")} and ${formatCount(ownersEach, "replica")}`;
     return `The layout change is complete. The cluster has ${shape} of each key.`;
   }
   if (change.isPaused) return "The layout change was paused.";

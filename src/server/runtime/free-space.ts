@@ -45,12 +45,12 @@ export class FreeSpace {
     return this.#deps.memory.isFull ? "memory" : null;
   }
 
-  /** The workers of a node share its disk, and each has its own memory budget. */
+  /** The processes of a node share its disk, and each has its own memory budget. */
   freeBytes(): number {
     const { id, layout } = this.#deps.node();
-    const workers = layout.workers.get(nodeOf(id)) ?? 1;
+    const processes = layout.processCounts.get(nodeOf(id)) ?? 1;
     const diskBytes = this.#deps.identityStore?.measureSpace()?.freeBytes ?? Infinity;
-    return Math.min(diskBytes / workers, this.#deps.memory.freeRowBytes);
+    return Math.min(diskBytes / processes, this.#deps.memory.freeRowBytes);
   }
 
   get isAnyNodeFull(): boolean {

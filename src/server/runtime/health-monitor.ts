@@ -13,7 +13,7 @@ import * as v from "valibot";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { NAMED_LEVELS } from "../../core/model/buckets/level.ts";
-import { type NodeId, nodeOf, workerOf } from "../../core/model/node-id.ts";
+import { type NodeId, nodeOf, processIndexOf } from "../../core/model/node-id.ts";
 import { assessCluster, type ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 import {
   type RowDamage,
@@ -79,7 +79,7 @@ const STANDBY = v.object({
   id: v.string(),
   address: v.string(),
   zone: v.string(),
-  workers: v.number(),
+  processes: v.number(),
 });
 const REQUESTS = v.object({ succeeded: v.number(), failed: v.number(), overdue: v.number() });
 const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
@@ -198,7 +198,7 @@ export class HealthMonitor {
       return writeDefectOf(peer) === undefined && peer.waitsFor.length === 0;
     };
     const unusable = new Set(layout.nodes.flatMap(({ id }) => (isUsable(id) ? [] : nodeOf(id))));
-    const hasAlternative = [...layout.workers.keys()].some((node) => {
+    const hasAlternative = [...layout.processCounts.keys()].some((node) => {
       return !unusable.has(node) && layout.regionOf(node) === layout.regionOf(self);
     });
     if (!hasAlternative) return [];
@@ -278,8 +278,8 @@ export class HealthMonitor {
     this.#schedule(CHECK_MS);
     const layout = this.#deps.layout();
     for (const peer of this.#peers.keys()) if (layout.node(peer) === undefined) this.#forget(peer);
-    // All workers of a node write to one log.
-    if (workerOf(this.#deps.self) === 0) this.#report(this.assess());
+    // All processes of a node write to one log.
+    if (processIndexOf(this.#deps.self) === 0) this.#report(this.assess());
     else this.#refresh();
     for (const peer of this.#connected()) if (!this.#peers.has(peer)) this.#send(peer, 0, true);
   }

@@ -64,7 +64,7 @@ export class NodeLog {
   readonly #seriesByKind: Map<string, Map<string, Series>> = new Map();
   readonly #latest: StoredEntry[] = [];
 
-  /** `id` names the node, or one worker of it. */
+  /** `id` names the node, or one process of it. */
   constructor(id: string, write: (entry: NodeLogEntry) => void = () => {}) {
     this.#id = id;
     this.#write = write;

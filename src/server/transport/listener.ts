@@ -66,7 +66,7 @@ export class NodeListener implements HandshakeDelegate {
   listen(address: Address): Promise<Address> {
     return new Promise((resolve, reject) => {
       this.#server.once("error", reject);
-      // A worker must own this port, instead of sharing it through `node:cluster`.
+      // Each process must own this port, instead of sharing it through `node:cluster`.
       const options = { host: address.host, port: address.port, backlog: BACKLOG, exclusive: true };
       this.#server.listen(options, () => {
         this.#server.off("error", reject);

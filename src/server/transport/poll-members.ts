@@ -61,7 +61,7 @@ export async function pollMembers(
       if (problem !== undefined && reported.has(target)) problems.push(`${address}: ${problem}`);
     }
   };
-  const worker = async (): Promise<void> => {
+  const loop = async (): Promise<void> => {
     for (const target of queue) {
       if (signal.aborted) return;
       await pollTarget(target).catch((error: unknown) => {
@@ -70,7 +70,7 @@ export async function pollMembers(
       });
     }
   };
-  await untilAborted(Promise.all(Array.from({ length: CONCURRENCY }, worker)), signal);
+  await untilAborted(Promise.all(Array.from({ length: CONCURRENCY }, loop)), signal);
   return problems.toSorted().slice(0, REPORTED_PROBLEMS_MAX).join("; ");
 }
 

@@ -115,7 +115,7 @@ export class SeedDiscovery {
   readonly #handshakeByEndpoint: Map<string, HandshakeMessage> = new Map();
   /** The last problem reported for each seed, to avoid repeating it. */
   readonly #lastProblemBySeed: Map<string, string> = new Map();
-  #guessWorkers = 0;
+  #guessLoops = 0;
   #isStopped = false;
 
   constructor(delegate: SeedDiscoveryDelegate) {
@@ -138,7 +138,7 @@ export class SeedDiscovery {
   guess(endpoint: string): void {
     if (this.#isStopped || this.#queuedGuesses.size >= GUESSES_MAX) return;
     this.#queuedGuesses.add(endpoint);
-    if (this.#guessWorkers < CONCURRENCY) void this.#probeGuesses();
+    if (this.#guessLoops < CONCURRENCY) void this.#probeGuesses();
   }
 
   stop(): void {
@@ -171,7 +171,7 @@ export class SeedDiscovery {
   }
 
   async #probeGuesses(): Promise<void> {
-    this.#guessWorkers++;
+    this.#guessLoops++;
     for (const text of this.#queuedGuesses) {
       this.#queuedGuesses.delete(text);
       const endpoint = parseAddress(text);
@@ -179,16 +179,16 @@ export class SeedDiscovery {
       const result = await this.#probeEndpoint(endpoint);
       if ("nodeId" in result) this.#recordPeer(endpoint, result);
     }
-    this.#guessWorkers--;
+    this.#guessLoops--;
   }
 
   async #probeTarget(target: string, member: NodeId | undefined): Promise<void> {
     const found: NodeId[] = [];
     const problems: string[] = [];
     try {
-      // The workers share one iterator, so that a stale address does not delay the others.
+      // The loops share one iterator, so that a stale address does not delay the others.
       const endpoints = (await this.#endpoints(target)).values();
-      const worker = async (): Promise<void> => {
+      const loop = async (): Promise<void> => {
         for (const endpoint of endpoints) {
           const text = formatAddress(endpoint);
           if (this.#isStopped) return;
@@ -198,7 +198,7 @@ export class SeedDiscovery {
           else problems.push(...this.#failure(target, member, text, result));
         }
       };
-      await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+      await Promise.all(Array.from({ length: CONCURRENCY }, loop));
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
     }

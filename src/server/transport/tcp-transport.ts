@@ -18,7 +18,7 @@ import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import { joinsAgain } from "../../core/cluster/startup/join.ts";
 import type { Catalogue } from "../../core/model/buckets/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, type NodeId, nodeName, workerOf } from "../../core/model/node-id.ts";
+import { isOtherNode, type NodeId, nodeName, processIndexOf } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/reports/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -274,11 +274,11 @@ export class TcpTransport
     if (remote.nodeId === "") return this.#checkClientLimit(tokenName);
     const layout = this.#host.layout();
     // Accept an unknown node that has a newer layout, because that layout may include it. The only
-    // node of a cluster decides every layout itself, in its first worker, so none can be newer.
+    // node of a cluster decides every layout itself, in its first process, so none can be newer.
     const isAlone = layout.nodes.every(({ id }) => !isOtherNode(id, this.id));
     const isNewer = remote.layoutEpoch > layout.epoch;
     if (layout.node(remote.nodeId) === undefined && (!isNewer || isAlone)) {
-      if (isAlone && workerOf(this.id) === 0) {
+      if (isAlone && processIndexOf(this.id) === 0) {
         void this.#stopIfMemberOf(remote.nodeId, remote.address);
       }
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
@@ -536,7 +536,7 @@ export class TcpTransport
     const own = formatAddress(this.#deps.advertise);
     if (!nodes.some((node) => node.id === this.id && node.address === own)) return;
     if (!nodes.some((node) => node.id === peer)) return;
-    // A joining node can get the next layout from another worker before this one has stored it.
+    // A joining node can get the next layout from another process before this one has stored it.
     const isNext = change !== undefined && result.response.epoch === this.#host.layout().epoch + 1;
     if (isNext && this.#host.layout().nodes.length > 1) return;
     this.#host.failed(

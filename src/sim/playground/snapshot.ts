@@ -1,4 +1,4 @@
-/** The state of a playground session as plain data, which a worker can send to the page. */
+/** The state of a playground session as plain data, which a thread can send to the page. */
 import type { Level } from "../../core/protocol/requests.ts";
 
 /** The subsystem that a message or log line belongs to. */

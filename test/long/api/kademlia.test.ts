@@ -251,7 +251,7 @@ test("kademlia: a first node keeps running if it has grown during its check", as
     node: { id: "n0", listen: at(port), kademlia: true, partitions: 16, limits },
     onFatal: (error) => void failures.push(error),
   });
-  // The check starts when n1 has a later layout, which it can get from another worker of n0. The
+  // The check starts when n1 has a later layout, which it can get from another process of n0. The
   // proxy delays the response until both have the same layout, so it can come from n0 itself.
   const proxy = await TcpProxy.start(proxyPort, port);
   t.after(() => proxy.close());

@@ -337,9 +337,9 @@ test("transaction: concurrent random transactions see what they would see one at
   const results: unknown[] = [];
   let runs = 0;
   await Promise.all(
-    times(8, async (worker) => {
-      for (let id = worker; id < programs.length; id += 8) {
-        results[id] = await clients[worker % 4]!.transaction(async (tx) => {
+    times(8, async (loop) => {
+      for (let id = loop; id < programs.length; id += 8) {
+        results[id] = await clients[loop % 4]!.transaction(async (tx) => {
           runs++;
           // The push reads nothing, so the list records the order of the commits without
           // conflicts.

@@ -25,7 +25,7 @@ const MARKED_VALUE = "a value that the test corrupts";
 async function convert(dir: string, engine: string, ...flags: string[]): Promise<Conversion[]> {
   const result = await gramme(["convert", dir, "--engine", engine, "--json", ...flags]);
   assert.equal(result.code, 0, result.stdout + result.stderr);
-  return (JSON.parse(result.stdout) as { workers: Conversion[] }).workers;
+  return (JSON.parse(result.stdout) as { processes: Conversion[] }).processes;
 }
 
 function storesIn(dir: string): readonly string[] {
@@ -217,9 +217,9 @@ test("convert: an interrupted conversion never leaves a node without its rows", 
   assert.deepEqual(storesIn(dataDir), ["log"]);
 });
 
-test("convert: converts every worker of a node", async (t) => {
-  const [dir, address] = [join(root, "workers"), at(await freeBasePort(2))];
-  const args = ["start", "--data-dir", dir, "--listen", address, "--workers", "2", ...SMALL_RING];
+test("convert: converts every process of a node", async (t) => {
+  const [dir, address] = [join(root, "processes"), at(await freeBasePort(2))];
+  const args = ["start", "--data-dir", dir, "--listen", address, "--processes", "2", ...SMALL_RING];
   let node = await RunningProcess.start(args);
   t.after(() => node.stop());
   {
@@ -228,7 +228,7 @@ test("convert: converts every worker of a node", async (t) => {
   }
   await node.stop();
   const { stdout } = await gramme(["convert", dir, "--engine", "lmdb"]);
-  assert.match(stdout, /workers: converted \d+ rows .* from log to lmdb\n.*worker-1: converted/);
+  assert.match(stdout, /processes: converted \d+ rows .* from log to lmdb\n.*process-1: converted/);
   node = await RunningProcess.start([...args, "--engine", "lmdb"]);
   await using store = await connect([address], { requestTimeoutMs: 10_000 });
   for (const key of KEYS) assert.deepEqual(await store.get(key), key);

@@ -42,8 +42,8 @@ test("dev server: it serves the playground, and no other file of the package", a
   const page = await dev.fetch("playground");
   assert.equal(page.url, `${dev.url}playground/`);
   assert.match(await page.text(), /<title>Playground/);
-  const worker = await dev.fetch("playground/bundle/playground-worker.js");
-  assert.match(worker.headers.get("content-type")!, /^text\/javascript/);
+  const thread = await dev.fetch("playground/bundle/playground-thread.js");
+  assert.match(thread.headers.get("content-type")!, /^text\/javascript/);
   assert.equal((await dev.fetch("playground/bundle/index.js")).status, 404);
 });
 

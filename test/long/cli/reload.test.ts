@@ -13,26 +13,26 @@ import { at, freeBasePort } from "../../support/ports.ts";
 interface ReloadedNode {
   readonly node: RunningProcess;
   readonly port: number;
-  /** Replaces the file, signals the process, and returns the result of each worker. */
+  /** Replaces the file, signals the node, and returns the result of each process. */
   readonly reload: (text: string, pid?: number) => Promise<readonly string[]>;
 }
 
-async function start(t: TestContext, workers: number, ...flags: string[]): Promise<ReloadedNode> {
+async function start(t: TestContext, processes: number, ...flags: string[]): Promise<ReloadedNode> {
   const directory = mkdtempSync(join(tmpdir(), "gramme-reload-"));
   t.after(() => rmSync(directory, { recursive: true }));
   const file = join(directory, "gramme.yaml");
   writeFileSync(file, "log: { level: error }");
-  const port = await freeBasePort(workers);
-  const args = ["--config", file, "--memory", `--listen=${at(port)}`, `--workers=${workers}`];
+  const port = await freeBasePort(processes);
+  const args = ["--config", file, "--memory", `--listen=${at(port)}`, `--processes=${processes}`];
   const node = await RunningProcess.start(["start", ...args, ...SMALL_RING, ...flags]);
   t.after(() => node.stop());
   const reload: ReloadedNode["reload"] = (text, pid = node.process.pid!) => {
     const before = node.entries.length;
     writeFileSync(file, text);
     process.kill(pid, "SIGHUP");
-    return eventually("every worker has reported the reload", async () => {
+    return eventually("every process has reported the reload", async () => {
       const entries = node.entries.slice(before);
-      assert.equal(entries.filter(({ kind }) => kind.startsWith("reload")).length, workers);
+      assert.equal(entries.filter(({ kind }) => kind.startsWith("reload")).length, processes);
       return entries
         .filter(({ kind }) => /^(reload|setting-)/.test(kind))
         .map(({ message }) => message.replace(directory, ""));
@@ -79,7 +79,7 @@ test("reload: SIGHUP applies the reloadable settings, and reports the others", a
   assert.equal(await node.stop(), 0);
 });
 
-test("reload: SIGHUP to any process of a node reloads all of its workers", async (t) => {
+test("reload: SIGHUP to any process of a node reloads all of them", async (t) => {
   const { node, port, reload } = await start(t, 2);
   await using store = await connect([at(port)]);
   const { pid } = (await store.status())[0]!;
@@ -92,7 +92,7 @@ test("reload: SIGHUP to any process of a node reloads all of its workers", async
     assert.deepEqual(await reload(`log: { level: ${to} }`, signaled), [line, line]);
   }
   await reload("maxMemory: 64 MiB");
-  await eventually("each worker has its share of the new budget", async () => {
+  await eventually("each process has its share of the new budget", async () => {
     const limits = (await store.status()).map(({ memory }) => memory.limitBytes);
     assert.equal(
       limits.reduce((sum, bytes) => sum + bytes),

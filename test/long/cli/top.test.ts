@@ -218,9 +218,9 @@ test("top: finds large values and collections, and forgets deleted ones", async 
   assert.equal((await request("top?limit=0")).status, 400);
 });
 
-test("top: under Zipf load on a million keys, it names the ten hottest across workers", async () => {
+test("top: under Zipf load on a million keys, it names the ten hottest across processes", async () => {
   const port = await freeBasePort(2);
-  const flags = ["--listen", at(port), "--workers", "2", ...SMALL_RING];
+  const flags = ["--listen", at(port), "--processes", "2", ...SMALL_RING];
   nodes.push(await RunningProcess.start(["start", ...flags]));
   await using store = await connect([at(port)], PATIENT);
   const rankOf = zipfRanks(1_000_000);

@@ -32,10 +32,10 @@ export class StatefulSet {
   /** The native addresses of all pods, followed by their HTTP addresses. */
   readonly #addresses: readonly string[];
 
-  readonly #workers: number;
+  readonly #processes: number;
 
-  constructor(api: FakeKubernetes, ports: readonly number[], workers = 1) {
-    this.#workers = workers;
+  constructor(api: FakeKubernetes, ports: readonly number[], processes = 1) {
+    this.#processes = processes;
     this.#api = api;
     this.#addresses = ports.map(at);
   }
@@ -47,7 +47,7 @@ export class StatefulSet {
       ["--http", this.#addresses[PODS + ordinal]!, "--data-dir", this.volume(ordinal)],
       ["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, ...SMALL_RESERVE, ...SMALL_RING],
       ["--bootstrap-expect", "3", "--seeds", this.#addresses.slice(0, PODS).join(",")],
-      ["--workers", `${this.#workers}`],
+      ["--processes", `${this.#processes}`],
       ["--statefulset", "db", "--service-account-dir", this.#api.serviceAccountDir],
     ];
     const pod = RunningProcess.watch(args.flat(), this.#api.env);

@@ -296,7 +296,7 @@ test("chart: adds variables, volumes and sidecars to the pod of a node", helm, a
   assert.deepEqual(volumes.at(-1), { name: "scratch", emptyDir: {} });
   const output = await new Mounts(t, manifests).run(node, ["gramme", "config", "print"]);
   assert.match(output, /^maxMemory +600 MiB +GRAMME_MAX_MEMORY$/m);
-  assert.match(output, /^workers +2 /m);
+  assert.match(output, /^processes +2 /m);
 });
 
 test(
@@ -312,12 +312,12 @@ test(
   },
 );
 
-test("chart: opens a port for each worker, and keeps their number", helm, async (t) => {
-  const installed = await render("--set=workers=2,config.redis.cluster=0.0.0.0:6380");
+test("chart: opens a port for each process, and keeps their number", helm, async (t) => {
+  const installed = await render("--set=processes=2,config.redis.cluster=0.0.0.0:6380");
   const ports = JSON.stringify(find(installed, "NetworkPolicy")).match(/(?<="port":)\d+/g)!;
   assert.deepEqual(ports.sort(), ["6379", "6380", "6381", "7400", "7401", "7480", "7490"]);
   const upgrade = createUpgrader(t);
-  await upgrade([find(installed, "ConfigMap")], "--set=workers=2");
+  await upgrade([find(installed, "ConfigMap")], "--set=processes=2");
   await assert.rejects(upgrade([find(installed, "ConfigMap")]), /set it back to 2/);
 });
 
@@ -466,7 +466,7 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["auth.tokens.shop={read _consumers/orders/indexer*}", /auth.tokens.shop/],
     ["tls.enabled=true,tls.certManager.enabled=true", /require each other/],
     [`${CERT_MANAGER.slice("--set=".length)},replicaCount=33`, /names only 32 pods/],
-    ["config.workers=2", /config.workers is managed by the chart/],
+    ["config.processes=2", /config.processes is managed by the chart/],
     ["podLabels.app\\.kubernetes\\.io/name=db", /selects its pods by the label/],
     ["extraEnv[0].name=GRAMME_DATA_DIR", /GRAMME_DATA_DIR is managed by the chart/],
     ["extraEnv[0].name=GRAMME_ENGINE", /GRAMME_ENGINE is managed by the chart/],

@@ -488,7 +488,7 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
         weight: values.unsigned(100),
         zone: values.textNamed("zone"),
         region: values.isWrong() ? values.textNamed("region") : undefined,
-        workers: values.isWrong() ? values.unsigned() : undefined,
+        processes: values.isWrong() ? values.unsigned() : undefined,
       }));
       const target = {
         nodes,

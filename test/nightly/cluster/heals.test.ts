@@ -1,4 +1,4 @@
-/** Replaces nodes with workers, embedded nodes, and several nodes of a large cluster. */
+/** Replaces nodes of several processes, embedded nodes, and several nodes of a large cluster. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -17,7 +17,7 @@ import { expectMembers, expectRows, KEYS, ownArgs, WITHIN_MS } from "../../long/
 // Most of their time is the replacement time, so they wait together.
 test("replacement: a replaced node joins again", { concurrency: true }, async (t) => {
   await Promise.all([
-    t.test("with its workers, if it wakes up while it is leaving", returnWhileLeaving),
+    t.test("with its processes, if it wakes up while it is leaving", returnWhileLeaving),
     t.test("when an application opens it in memory", returnEmbedded),
     t.test("while the store of an application stays open", returnWhileOpen),
   ]);
@@ -27,13 +27,13 @@ async function returnWhileLeaving(t: TestContext): Promise<void> {
   const cluster = await GrowingCluster.start(3, 3, [], { ownArgs });
   t.after(() => cluster.end());
   cluster.addresses = [...cluster.addresses, at(await freeBasePort(2))];
-  const node = cluster.launch(3, ["--workers", "2"]);
+  const node = cluster.launch(3, ["--processes", "2"]);
   await eventually("n3 waits", () => output(node, /n3 is not a member/), WITHIN_MS);
   await cluster.apply(["--add", `n3=${cluster.addresses[3]}/2`]);
   const client = await RemoteClient.connect([cluster.addresses[0]!]);
-  const workers = await Promise.all(["n3", "n3~w1"].map((id) => client.status(nodeId(id))));
+  const processes = await Promise.all(["n3", "n3~p1"].map((id) => client.status(nodeId(id))));
   await client.close();
-  const pids = (workers as NodeStatus[]).map(({ pid }) => pid);
+  const pids = (processes as NodeStatus[]).map(({ pid }) => pid);
   for (const pid of pids) process.kill(pid, "SIGSTOP");
   try {
     await eventually("n3 leaves", () => output(cluster.running(0), /It removes n3/), WITHIN_MS);

@@ -1,4 +1,4 @@
-/** Scales and restarts the pods of a StatefulSet that have several workers. */
+/** Scales and restarts the pods of a StatefulSet that have several processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FakeKubernetes } from "../../support/fake-kubernetes.ts";
@@ -6,7 +6,7 @@ import { output } from "../../support/clusters/growing-cluster.ts";
 import { freeBasePort } from "../../support/ports.ts";
 import { INITIAL, PODS, startLoad, StatefulSet } from "../../long/cluster/statefulset.ts";
 
-test("statefulset: pods with workers scale and restart as whole nodes", async (context) => {
+test("statefulset: pods of several processes scale and restart as whole nodes", async (context) => {
   const api = await FakeKubernetes.start("db");
   const base = await freeBasePort(3 * PODS);
   const native = Array.from({ length: PODS }, (_, ordinal) => base + 2 * ordinal);
@@ -22,7 +22,7 @@ test("statefulset: pods with workers scale and restart as whole nodes", async (c
   const stopLoad = startLoad(await set.connect());
   context.after(stopLoad);
 
-  await context.test("all workers hand over their data before the pod stops", async () => {
+  await context.test("all processes hand over their data before the pod stops", async () => {
     api.replicas = 3;
     set.pod(3).kill("SIGTERM");
     await set.expectMembers(INITIAL);
@@ -34,7 +34,7 @@ test("statefulset: pods with workers scale and restart as whole nodes", async (c
     assert.deepEqual((await stopLoad()).failures, []);
   });
 
-  await context.test("a restart waits for other pods, and not for its own workers", async () => {
+  await context.test("a restart waits for other pods, and not for its own processes", async () => {
     await set.pod(0).stop("SIGKILL");
     set.pod(3).kill("SIGTERM");
     await output(set.pod(3), /db-3 waits for up to 30 min/);

@@ -56,10 +56,10 @@ const LOAD_MAIN = new URL("./load-main.js", import.meta.url);
 const CLIENTS = 2;
 const KEYS = 300;
 /**
- * Workers per client while measuring, and during the fault plan, where many of them are blocked.
+ * Loops per client while measuring, and during the fault plan, where many of them are blocked.
  */
-const WORKERS_MEASURED = 8;
-const WORKERS = 24;
+const LOOPS_MEASURED = 8;
+const LOOPS = 24;
 const THINK_MS = 60;
 const START_WITHIN_MS = 20_000;
 const HEAL_WITHIN_MS = 20_000;
@@ -128,7 +128,7 @@ class ChaosRun {
     this.#cluster.startAll();
     const { seed } = this.#options;
     const addresses = this.#cluster.nodes.map(({ address }) => address);
-    const common = { seed, addresses, keys: KEYS, workers: WORKERS, zeroMs: this.#zeroMs };
+    const common = { seed, addresses, keys: KEYS, loops: LOOPS, zeroMs: this.#zeroMs };
     for (let number = 0; number < CLIENTS; number++) {
       const file = this.#historyFile(number);
       const settings: LoadSettings = { ...common, client: `c${number}`, file };
@@ -140,7 +140,7 @@ class ChaosRun {
 
   /** Measures throughput and latency under the highest load that the clients can generate. */
   async #measure(): Promise<void> {
-    await this.#pace(WORKERS_MEASURED, 0);
+    await this.#pace(LOOPS_MEASURED, 0);
     await sleep(1_500);
     await this.#phase("baseline", () => sleep(BASELINE_MS));
     const victim = this.#options.seed % NODES;
@@ -167,7 +167,7 @@ class ChaosRun {
     const { hasNetem } = this.#cluster.network;
     const isSupported = (kind: FaultKind): boolean => hasNetem || kind !== "late-link";
     const plan = planOf(seed, NODES, faultsMs, isSupported);
-    await this.#pace(WORKERS, THINK_MS);
+    await this.#pace(LOOPS, THINK_MS);
     await this.#phase("faults", () => this.#nemesis.execute(plan));
     this.#dropped = this.#cluster.network.dropped();
   }
@@ -182,7 +182,7 @@ class ChaosRun {
     }
     this.#log.record("healed", { afterMs: Math.round(this.#now() - healedAt) });
     // Earlier requests may still fail, and this machine may not sustain the full load.
-    await this.#pace(WORKERS_MEASURED, THINK_MS);
+    await this.#pace(LOOPS_MEASURED, THINK_MS);
     await sleep(1_500);
     await this.#phase("healed", () => sleep(2_000));
     await Promise.all(this.#clients.map((each) => each.command({ kind: "end-load" })));
@@ -289,9 +289,9 @@ class ChaosRun {
     this.#phases.set(name, { fromMs, toMs: this.#now() });
   }
 
-  async #pace(workers: number, thinkMs: number): Promise<void> {
+  async #pace(loops: number, thinkMs: number): Promise<void> {
     for (const each of this.#clients) {
-      await each.command({ kind: "pace", workers, thinkMs });
+      await each.command({ kind: "pace", loops, thinkMs });
     }
   }
 

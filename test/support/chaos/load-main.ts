@@ -27,7 +27,7 @@ export interface LoadSettings extends LoadOptions {
 
 /** A command for the client process. Each gets one `LoadResponse`, in order. */
 export type LoadCommand =
-  | { readonly kind: "pace"; readonly workers: number; readonly thinkMs: number }
+  | { readonly kind: "pace"; readonly loops: number; readonly thinkMs: number }
   | { readonly kind: "end-load" }
   | { readonly kind: "read-all"; readonly keys: readonly Key[]; readonly withinMs: number }
   | { readonly kind: "statuses" }
@@ -92,7 +92,7 @@ async function respond(command: LoadCommand): Promise<void> {
 async function execute(command: LoadCommand): Promise<LoadResponse> {
   switch (command.kind) {
     case "pace":
-      load.pace(command.workers, command.thinkMs);
+      load.pace(command.loops, command.thinkMs);
       return {};
     case "end-load":
       await load.end();

@@ -1,5 +1,5 @@
 /**
- * The chaos workload: workers that get, put and delete in closed loops and record every outcome.
+ * The chaos workload: closed loops that get, put and delete, and record every outcome.
  *
  * Each value is unique within the run, so it identifies its put. Requests vary in context (none,
  * the latest, or an older one) and consistency: some count only primary replicas, most allow
@@ -23,10 +23,10 @@ export interface LoadOptions {
   readonly client: string;
   readonly seed: number;
   readonly keys: number;
-  readonly workers: number;
+  readonly loops: number;
 }
 
-/** An operation to execute, from a worker or from the final read of all replicas. */
+/** An operation to execute, from a loop or from the final read of all replicas. */
 export interface LoadOperation {
   readonly key: Key;
   readonly request: ClientRequest;
@@ -62,7 +62,7 @@ export class ChaosLoad {
   readonly #now: () => number;
   readonly #write: (line: HistoryLine) => void;
   readonly #retryRandom: Random;
-  /** The number of active workers, and their mean think time between operations. */
+  /** The number of active loops, and their mean think time between operations. */
   #active = 0;
   #thinkMs = 0;
   #isOver = false;
@@ -79,8 +79,8 @@ export class ChaosLoad {
     this.#now = now;
     this.#write = write;
     this.#retryRandom = new Random(options.seed).fork(`retries ${options.client}`);
-    const workers = Array.from({ length: options.workers }, (_, worker) => this.#loop(worker));
-    this.#loops = Promise.all(workers);
+    const loops = Array.from({ length: options.loops }, (_, loop) => this.#loop(loop));
+    this.#loops = Promise.all(loops);
   }
 
   pace(active: number, thinkMs: number): void {
@@ -94,13 +94,13 @@ export class ChaosLoad {
     await this.#loops;
   }
 
-  async #loop(worker: number): Promise<void> {
+  async #loop(loop: number): Promise<void> {
     const { seed, client } = this.#options;
-    const random = new Random(seed).fork(`${client} ${worker}`);
-    const name = `${client}.${worker}`;
+    const random = new Random(seed).fork(`${client} ${loop}`);
+    const name = `${client}.${loop}`;
     const contexts = new Map<Key, Uint8Array[]>();
     for (let step = 0; !this.#isOver; step++) {
-      if (worker >= this.#active) {
+      if (loop >= this.#active) {
         await sleep(50);
         continue;
       }

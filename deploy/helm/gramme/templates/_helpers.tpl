@@ -88,7 +88,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   "listen" "0.0.0.0:7400"
   "secretFile" "/etc/gramme/auth/secret"
 -}}
-{{- if gt (int .Values.workers) 1 }}{{ $_ := set $config "workers" (int .Values.workers) }}{{ end -}}
+{{- if gt (int .Values.processes) 1 }}{{ $_ := set $config "processes" (int .Values.processes) }}{{ end -}}
 {{- with .Values.cluster.region }}{{ $_ := set $config "region" . }}{{ end -}}
 {{- with .Values.cluster.join -}}
   {{- $config = omit $config "replicas" "bootstrapExpect" "partitions" -}}
@@ -108,7 +108,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   {{- $_ := set $config "tls" (dict "clients" "any" "optional" .Values.tls.optional) -}}
 {{- end -}}
 {{- $reserved := concat (keys $config) (list "id" "advertise" "seeds" "peers" "join" "autoJoin"
-  "region" "zone" "replicas" "bootstrapExpect" "partitions" "workers" "dataDir" "tokens" "allowInsecure" "tls") -}}
+  "region" "zone" "replicas" "bootstrapExpect" "partitions" "processes" "dataDir" "tokens" "allowInsecure" "tls") -}}
 {{- range $key, $value := .Values.config -}}
   {{- if has $key (list "http" "grpc" "redis") -}}
     {{- if not (hasKey $config $key) -}}

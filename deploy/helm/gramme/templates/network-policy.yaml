@@ -18,8 +18,8 @@ spec:
         {{- end }}
       ports:
         {{- range $name, $port := include "gramme.ports" . | fromYaml }}
-        {{- $isPerWorker := or (eq $name "native") (and (eq $name "redis-cluster") (not (dig "redis" "clusterPublished" "" $.Values.config))) }}
-        {{- range until (ternary (int $.Values.workers) 1 $isPerWorker) }}
+        {{- $isPerProcess := or (eq $name "native") (and (eq $name "redis-cluster") (not (dig "redis" "clusterPublished" "" $.Values.config))) }}
+        {{- range until (ternary (int $.Values.processes) 1 $isPerProcess) }}
         - port: {{ add $port . }}
         {{- end }}
         {{- end }}

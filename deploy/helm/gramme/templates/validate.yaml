@@ -55,7 +55,7 @@
   {{- fail "config.storage.engine is managed by the chart; set persistence.engine instead" -}}
 {{- end -}}
 {{- range .Values.extraEnv -}}
-  {{- if regexMatch "^GRAMME_(ID|ADVERTISE|SEEDS|CONFIG|DATA_DIR|ENGINE|WORKERS|TOKEN_FILE|TLS_.*)$" .name -}}
+  {{- if regexMatch "^GRAMME_(ID|ADVERTISE|SEEDS|CONFIG|DATA_DIR|ENGINE|PROCESSES|TOKEN_FILE|TLS_.*)$" .name -}}
     {{- fail (printf "the variable %s is managed by the chart; remove it from extraEnv" .name) -}}
   {{- end -}}
 {{- end -}}
@@ -79,9 +79,9 @@
       {{- fail (printf "cluster.%s applies only when the cluster is created; set it back to %v" $value (get $old $key)) -}}
     {{- end -}}
   {{- end -}}
-  {{- $workers := dig "workers" 1 $old | int -}}
-  {{- if ne $workers (int $.Values.workers) -}}
-    {{- fail (printf "workers applies only when the release is installed; set it back to %d" $workers) -}}
+  {{- $processes := dig "processes" 1 $old | int -}}
+  {{- if ne $processes (int $.Values.processes) -}}
+    {{- fail (printf "processes applies only when the release is installed; set it back to %d" $processes) -}}
   {{- end -}}
   {{- if and (ne (hasKey $old "tls") (hasKey $new "tls")) (not (dig "tls" "optional" false $old)) (not $.Values.tls.optional) -}}
     {{- fail "nodes with and without TLS reject each other; first upgrade with tls.enabled=true and tls.optional=true" -}}

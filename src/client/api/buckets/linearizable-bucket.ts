@@ -47,7 +47,7 @@ const CONSUME_OPTIONS: ReadonlySet<string> = new Set<keyof ConsumeOptions>([
  * @example
  * ```ts
  * const locks = db.bucket("locks", text);
- * const { fencingToken } = await locks.put("job:7", "worker-1", { ifAbsent: true, ttlMs: 10_000 });
+ * const { fencingToken } = await locks.put("job:7", "host-1", { ifAbsent: true, ttlMs: 10_000 });
  * ```
  */
 export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> extends Bucket<

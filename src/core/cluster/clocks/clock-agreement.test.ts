@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WallTime } from "../../base/wall-time.ts";
 import type { NodeId } from "../../model/node-id.ts";
-import { workerCounts } from "../../model/ring/workers.ts";
+import { countProcesses } from "../../model/ring/processes.ts";
 import { ClockAgreement } from "./clock-agreement.ts";
 
 const START_MS = 1e12;
@@ -12,12 +12,12 @@ const HOUR_MS = 3_600_000;
 function agreed(...names: string[]) {
   const [self, peers] = ["a" as NodeId, names as NodeId[]];
   const wall = new WallTime();
-  const workers = workerCounts([self, ...peers].map((id) => ({ id })));
+  const processCounts = countProcesses([self, ...peers].map((id) => ({ id })));
   const probes: NodeId[] = [];
   const clocks = new ClockAgreement({
     self,
     wall,
-    layout: () => ({ workers }),
+    layout: () => ({ processCounts }),
     probe: (_now, peer) => void probes.push(peer),
     onAgreed: () => {},
   });
@@ -28,8 +28,8 @@ function agreed(...names: string[]) {
   return { clocks, wall, probes, respond };
 }
 
-test("clock agreement: the workers of a node count as one clock", () => {
-  const wrong = ["b", "b~w1", "b~w2", "b~w3"];
+test("clock agreement: the processes of a node count as one clock", () => {
+  const wrong = ["b", "b~p1", "b~p2", "b~p3"];
   const { clocks, respond } = agreed(...wrong, "c");
   for (const now of [1, 2]) for (const peer of wrong) respond(now, peer, START_MS + HOUR_MS);
   assert.equal(clocks.read(3, START_MS + 3), START_MS + 3);
@@ -52,12 +52,12 @@ test("clock agreement: after a suspend, a node asks its peers at once, and follo
 
 test("clock agreement: a node that cannot tell the time asks its peers every second", () => {
   const [self, peer] = ["a" as NodeId, "b" as NodeId];
-  const workers = workerCounts([self, peer, "c" as NodeId].map((id) => ({ id })));
+  const processCounts = countProcesses([self, peer, "c" as NodeId].map((id) => ({ id })));
   const askedAt: number[] = [];
   const clocks = new ClockAgreement({
     self,
     wall: new WallTime(),
-    layout: () => ({ workers }),
+    layout: () => ({ processCounts }),
     probe: (now) => void askedAt.push(now),
     onAgreed: () => {},
   });

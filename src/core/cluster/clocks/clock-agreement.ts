@@ -18,7 +18,7 @@ import type { Subsystem } from "../../protocol/subsystem.ts";
 export interface ClockAgreementDeps {
   readonly self: NodeId;
   readonly wall: WallTime;
-  readonly layout: () => Pick<Layout, "workers">;
+  readonly layout: () => Pick<Layout, "processCounts">;
   /** Asks a peer for a reading, which arrives through `onProbed`. */
   readonly probe: (now: Instant, peer: NodeId) => void;
   /** Called once, when the peers have given this node its first agreed time. */
@@ -31,7 +31,7 @@ interface Bounds {
 }
 
 interface Measurement extends Bounds {
-  /** The worker that has responded for its node. */
+  /** The process that has responded for its node. */
   readonly peer: NodeId;
   /** The peer has read its clock at this time or later. */
   readonly askedAt: Instant;
@@ -44,7 +44,7 @@ const ASK_EVERY_MS = 1_000;
 export class ClockAgreement implements Subsystem {
   readonly #deps: ClockAgreementDeps;
   readonly #node: NodeId;
-  /** By node, because the workers of a node share one clock. */
+  /** By node, because the processes of a node share one clock. */
   readonly #measurements: Map<NodeId, Measurement> = new Map();
   /** Until the node has measured a majority itself, it takes the agreed time of its peers. */
   #hasMajority = false;
@@ -60,10 +60,10 @@ export class ClockAgreement implements Subsystem {
   /** Records a reading of the own wall clock, and returns the wall time. */
   read(now: Instant, clockMs: number): number {
     const { wall, layout } = this.#deps;
-    const { workers } = layout();
+    const { processCounts } = layout();
     const wasWrong = wall.isClockWrong;
     wall.read(now, clockMs);
-    if (workers.size === 1 && workers.has(this.#node)) {
+    if (processCounts.size === 1 && processCounts.has(this.#node)) {
       this.#hasMajority = true;
       wall.agree(now, clockMs - now);
     } else if (wall.isClockWrong && !wasWrong) {
@@ -124,7 +124,7 @@ export class ClockAgreement implements Subsystem {
     if (node !== this.#node) {
       this.#measurements.set(node, { ...boundsOf(reading.clockMs), peer, askedAt });
     }
-    if (!this.#hasMajority && reading.agreedMs !== 0 && layout().workers.has(node)) {
+    if (!this.#hasMajority && reading.agreedMs !== 0 && layout().processCounts.has(node)) {
       const bounds = boundsOf(reading.agreedMs);
       wall.agree(now, clamp(wall.agreedOrigin ?? bounds.low, bounds));
     }
@@ -155,19 +155,19 @@ export class ClockAgreement implements Subsystem {
 
   /** A majority of the clocks is at `low` or later, and a majority is at `high` or earlier. */
   #majorityBounds(since: Instant): (Bounds & { readonly isComplete: boolean }) | undefined {
-    const { workers } = this.#deps.layout();
+    const { processCounts } = this.#deps.layout();
     const own = this.#deps.wall.ownOrigin;
     const clocks: Bounds[] = [];
-    if (own !== undefined && workers.has(this.#node)) clocks.push({ low: own, high: own });
+    if (own !== undefined && processCounts.has(this.#node)) clocks.push({ low: own, high: own });
     for (const [node, measurement] of this.#measurements) {
-      if (workers.has(node) && measurement.askedAt >= since) clocks.push(measurement);
+      if (processCounts.has(node) && measurement.askedAt >= since) clocks.push(measurement);
     }
-    const majority = Math.floor(workers.size / 2) + 1;
+    const majority = Math.floor(processCounts.size / 2) + 1;
     if (clocks.length < majority) return undefined;
     return {
       low: clocks.map(({ low }) => low).sort((one, other) => other - one)[majority - 1]!,
       high: clocks.map(({ high }) => high).sort((one, other) => one - other)[majority - 1]!,
-      isComplete: clocks.length === workers.size,
+      isComplete: clocks.length === processCounts.size,
     };
   }
 

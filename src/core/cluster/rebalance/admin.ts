@@ -19,7 +19,7 @@ import type { Count } from "../../base/count.ts";
 export interface Standby {
   /** The node under its name. */
   readonly node: NodeSpec;
-  /** The size of the rows that each of its workers can store. */
+  /** The size of the rows that each of its processes can store. */
   readonly freeBytes: Count;
 }
 
@@ -28,7 +28,7 @@ export interface StandbyNode {
   readonly id: string;
   readonly address: string;
   readonly zone: string;
-  readonly workers: number;
+  readonly processes: number;
 }
 
 export interface LayoutChangeRequest {

@@ -59,7 +59,7 @@ export function forceElection(
   }
   const isLeft = (id: NodeId): boolean => !next.change!.lost.includes(id);
   const survivors = base.voters[0]!.filter(isLeft);
-  const candidates = [...base.workers.keys()].filter(isLeft);
+  const candidates = [...base.processCounts.keys()].filter(isLeft);
   const elected = selectVoters(candidates, (id) => next.regionOf(id), survivors);
   if (elected.length === 0) return done(now, { kind: "unavailable", needed: 1, got: 0 });
   const forced = new Layout({ ...next.data, voters: [elected], votersSince: next.epoch });

@@ -7,9 +7,9 @@ import { planLayout } from "../../model/ring/placement/placement.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import type { SystemRows } from "./system-rows.ts";
 
-test("layout freshness: on a new disk, only another node confirms the layout, not a worker", () => {
+test("layout freshness: on a new disk, only another node confirms the layout, not its own process", () => {
   const nodes = ["a", "b"].map((id) => {
-    return { id: nodeId(id), address: "", weight: 1, zone: "", workers: 2 };
+    return { id: nodeId(id), address: "", weight: 1, zone: "", processes: 2 };
   });
   const spec = { epoch: 1, clusterId: "test", replicas: 1, partitionCount: 16, nodes };
   const layout = planLayout(balancedPlacement, spec) as Layout;
@@ -17,9 +17,9 @@ test("layout freshness: on a new disk, only another node confirms the layout, no
   const deps = { systemRows: rows, layout: () => layout, isTrusted: false, onKnown: () => {} };
   const createTimer = () => ({ start: () => {}, update: () => {} });
   const freshness = new LayoutFreshness({ self: nodeId("a"), createTimer, ...deps });
-  freshness.onConnected(0, nodeId("a~w1"), 1);
+  freshness.onConnected(0, nodeId("a~p1"), 1);
   freshness.advance(1_000);
   assert.equal(freshness.isKnown, false);
-  freshness.onConnected(1_000, nodeId("b~w1"), 1);
+  freshness.onConnected(1_000, nodeId("b~p1"), 1);
   assert.equal(freshness.isKnown, true);
 });

@@ -53,7 +53,7 @@ export class LayoutFreshness {
   readonly #timer: PartTimer;
   readonly #isTrusted: boolean;
   readonly #hasOwnDisk: boolean;
-  /** The nodes that have connected during this boot. The workers of a node share its disk. */
+  /** The nodes that have connected during this boot. The processes of a node share its disk. */
   readonly #heard: Set<NodeId>;
   /** The peers that connected with a later epoch than this node has adopted. */
   readonly #ahead: Map<NodeId, number> = new Map();
@@ -126,8 +126,8 @@ export class LayoutFreshness {
   /** Returns true if the epoch is higher than any seen before. */
   observeEpoch(peer: NodeId, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
-    const { epoch: own, workers } = this.#layout();
-    if (workers.size > 1 && epoch <= own && nodeOf(peer) === nodeOf(this.#self)) return false;
+    const { epoch: own, processCounts } = this.#layout();
+    if (processCounts.size > 1 && epoch <= own && nodeOf(peer) === nodeOf(this.#self)) return false;
     this.#latest = epoch;
     return true;
   }
@@ -171,8 +171,8 @@ export class LayoutFreshness {
 
   /** The nodes of the layout, except those that an operator has declared lost. */
   get #nodes(): readonly NodeId[] {
-    const { workers, change } = this.#layout();
-    return [...workers.keys()].filter((node) => change?.lost.includes(node) !== true);
+    const { processCounts, change } = this.#layout();
+    return [...processCounts.keys()].filter((node) => change?.lost.includes(node) !== true);
   }
 
   get #unheard(): readonly NodeId[] {

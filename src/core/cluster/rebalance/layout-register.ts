@@ -381,7 +381,7 @@ export class LayoutRegister {
   #requestCopies(now: Instant): void {
     this.#requestAt = NEVER;
     const { layout, self } = this.#deps;
-    if (this.#stored !== undefined || !layout().workers.has(self)) return;
+    if (this.#stored !== undefined || !layout().processCounts.has(self)) return;
     this.#requestAt = now + REQUEST_INTERVAL_MS;
     // The state may be recovered, and a full disk may have refused it.
     if (this.#recovery === undefined) this.#store();

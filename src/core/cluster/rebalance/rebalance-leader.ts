@@ -224,7 +224,7 @@ export class RebalanceLeader {
   /** Replaces leaving voters, and holds a new election for voters that lost their state. */
   #nextVoters(layout: Layout, isLongDown: (node: NodeId) => boolean): Layout | undefined {
     const leaving = layout.change?.leaving ?? [];
-    const members = [...layout.workers.keys()].filter((id) => !leaving.includes(id));
+    const members = [...layout.processCounts.keys()].filter((id) => !leaving.includes(id));
     // A member that has not reported yet may not know this cluster and could not vote at once.
     const { isUp } = this.#deps;
     const isReady = (id: NodeId): boolean => {

@@ -12,7 +12,7 @@
  */
 import { type TargetLayout, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../model/ring/layout.ts";
-import { type NodeId, memberName, nodeOf, workerOf } from "../../model/node-id.ts";
+import { type NodeId, memberName, nodeOf, processIndexOf } from "../../model/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import { regionNames } from "../../model/ring/regions.ts";
 import { Bootstrap, type BootstrapSettings } from "./bootstrap.ts";
@@ -20,7 +20,7 @@ import { latestOf, type PollResult } from "./poll.ts";
 
 export interface JoinSettings {
   readonly clusterId: string;
-  /** This node or worker under its name, which may differ from its id in the layout. */
+  /** This member under its name, which may differ from its id in the layout. */
   readonly member: NodeSpec;
   /** The member as an operator writes it in a command. */
   readonly memberText: string;
@@ -82,7 +82,7 @@ export class Join {
 
   constructor(settings: JoinSettings, stored: StoredMember) {
     const { bootstrap, member } = settings;
-    const mayBootstrap = workerOf(member.id) === 0 && !isReturning(stored);
+    const mayBootstrap = processIndexOf(member.id) === 0 && !isReturning(stored);
     this.bootstrap = mayBootstrap && bootstrap ? new Bootstrap(bootstrap, member) : undefined;
     this.#settings = settings;
     this.#stored = stored;
@@ -109,8 +109,8 @@ export class Join {
       if (latest !== undefined) this.bootstrap?.markStarting();
       return { kind: "become-member", layout, member };
     }
-    // Worker 0 acts for its node. The other workers only wait for the result.
-    if (workerOf(own.id) !== 0) return "";
+    // Process 0 acts for its node. The other processes only wait for the result.
+    if (processIndexOf(own.id) !== 0) return "";
     if (typeof layout === "string") return layout;
     if (isUsable) return this.#request(layout, latest!.id, result);
     return (
@@ -183,7 +183,7 @@ function predates(layout: Layout, stored: StoredMember): boolean {
 export function placeholderLayout(joined: Layout, self: NodeId): Layout {
   const { clusterId, strategy, partitionCount, epoch } = joined;
   if (epoch === 1) return joined;
-  const other = joined.nodes.find(({ id }) => id !== self && workerOf(id) === 0);
+  const other = joined.nodes.find(({ id }) => id !== self && processIndexOf(id) === 0);
   const nodes = [
     other ?? { id: `not-${nodeOf(self)}`.slice(0, 64) as NodeId, address: "", weight: 1, zone: "" },
   ];

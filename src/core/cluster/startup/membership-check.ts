@@ -87,7 +87,7 @@ export class MembershipCheck {
     const { layout } = this;
     if (!this.#hasPolled || layout.regions.length < 2) return [];
     const region = layout.regionOf(this.#self);
-    return [...layout.workers.keys()].filter((id) => layout.regionOf(id) === region);
+    return [...layout.processCounts.keys()].filter((id) => layout.regionOf(id) === region);
   }
 
   get #missingVoters(): readonly NodeId[] {

@@ -55,12 +55,12 @@ test("restore check: needs a majority of the other members, or none in a cluster
   assert.deepEqual(needed, [0, 1, 2, 2, 3, 3]);
 });
 
-test("restore check: the workers of a node count once, and the node's own workers never", () => {
-  const members = ["a", "b", "b~w1", "b~w2", "c", "c~w1"].map(nodeId);
+test("restore check: the processes of a node count once, and the node's own processes never", () => {
+  const members = ["a", "b", "b~p1", "b~p2", "c", "c~p1"].map(nodeId);
   // The reports are those of the first members.
   const verdictOf = (text: string): RestoreVerdict => {
     const responses = new Map(reportsOf(text).map((report, index) => [members[index]!, report]));
-    const nodes = reportsByNode(nodeId("a~w1"), { others: members, responses });
+    const nodes = reportsByNode(nodeId("a~p1"), { others: members, responses });
     return new RestoreCheck(5, nodes.others.length).verdict([...nodes.responses.values()]);
   };
   assert.equal(verdictOf("s5 s5 s5 s5"), "wait");

@@ -29,7 +29,7 @@
  * Discarding the rows also requires a verified majority. That does not prove that other nodes hold
  * the same data; an operator has to know that.
  *
- * The workers of a node share a disk, so they count as one member (see `reportsByNode`).
+ * The processes of a node share a disk, so they count as one member (see `reportsByNode`).
  */
 import { type NodeId, nodeOf } from "../../model/node-id.ts";
 
@@ -38,7 +38,7 @@ export interface GcEpochReport {
   readonly gcEpoch: number;
   /** The member's rows were not restored, or have passed the restore check. */
   readonly isVerified: boolean;
-  /** Only some workers of the node have responded. The others may know a later GC epoch. */
+  /** Only some processes of the node have responded. The others may know a later GC epoch. */
   readonly isPartial?: boolean;
 }
 
@@ -90,13 +90,13 @@ export function otherNodes(self: NodeId, members: readonly NodeId[]): readonly N
   return [...new Set(members.map(nodeOf))].filter((node) => node !== nodeOf(self));
 }
 
-/** Combines the reports of workers into one per node, and omits the node of `self`. */
-export function reportsByNode(self: NodeId, workers: NodeReports): NodeReports {
-  const others = otherNodes(self, workers.others);
+/** Combines the reports of processes into one per node, and omits the node of `self`. */
+export function reportsByNode(self: NodeId, processes: NodeReports): NodeReports {
+  const others = otherNodes(self, processes.others);
   const responses = new Map<NodeId, GcEpochReport>();
   for (const node of others) {
-    const ids = workers.others.filter((id) => nodeOf(id) === node);
-    const reports = ids.flatMap((id) => workers.responses.get(id) ?? []);
+    const ids = processes.others.filter((id) => nodeOf(id) === node);
+    const reports = ids.flatMap((id) => processes.responses.get(id) ?? []);
     if (reports.length === 0) continue;
     const isPartial = reports.length < ids.length;
     responses.set(node, {

@@ -7,7 +7,7 @@
  *
  * The hash order is the same on every node, so all coordinators try the same fallback first. It
  * differs between partitions, so the hints for a dead node are spread over the cluster. Only one
- * worker per node is eligible, so a sloppy quorum never counts a machine twice.
+ * process per node is eligible, so a sloppy quorum never counts a machine twice.
  */
 import { hash32OfString } from "../../base/hashes/hash.ts";
 import type { Layout } from "./layout.ts";
@@ -39,7 +39,7 @@ function fallbackOrder(layout: Layout, partition: number): readonly NodeId[] {
   const { owners, all } = layout.holders(partition);
   const zones = new Set(owners.map((owner) => layout.node(owner)?.zone));
   return layout.nodes
-    .filter(({ id }) => !all.includes(id) && layout.isWorkerFor(id, partition))
+    .filter(({ id }) => !all.includes(id) && layout.isProcessFor(id, partition))
     .map(({ id, zone }) => ({
       id,
       sharesZone: zones.has(zone),

@@ -37,7 +37,7 @@ import {
   nodeName,
   nodeOf,
   unusedNodeId,
-  workerOf,
+  processIndexOf,
 } from "../node-id.ts";
 import {
   checkRegions,
@@ -51,7 +51,7 @@ import {
 } from "./regions.ts";
 import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
-import { workerCounts, workerFor } from "./workers.ts";
+import { countProcesses, processIndexFor } from "./processes.ts";
 
 export interface LayoutNode {
   readonly id: NodeId;
@@ -140,8 +140,8 @@ export class Layout implements LayoutData {
   /** The actual number of owners per partition, which is the row width of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
-  /** The number of workers of each node. `nodes` lists every worker (see `workers.ts`). */
-  readonly workers: ReadonlyMap<NodeId, number>;
+  /** The number of processes of each node. `nodes` lists every process (see `processes.ts`). */
+  readonly processCounts: ReadonlyMap<NodeId, number>;
   /** Built lazily, because many layouts are only forwarded or are already known. */
   #holders: readonly PartitionHolders[] | undefined = undefined;
   readonly #nodeById: ReadonlyMap<NodeId, LayoutNode>;
@@ -172,7 +172,7 @@ export class Layout implements LayoutData {
     this.replacement = replacementStateOf(data);
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
     this.partitioner = new Partitioner(data.partitionCount, this.catalogue);
-    this.workers = workerCounts(this.nodes);
+    this.processCounts = countProcesses(this.nodes);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
     this.voters = data.voters ?? [
       selectVoters([...this.#nodeById.keys()], (id) => this.regionOf(id)),
@@ -253,9 +253,10 @@ export class Layout implements LayoutData {
     return this.holders(partition).all.includes(node);
   }
 
-  /** Whether this member is the worker that would hold the partition on its node. */
-  isWorkerFor(id: NodeId, partition: number): boolean {
-    return workerOf(id) === workerFor(partition, this.workers.get(nodeOf(id)) ?? 1);
+  /** Whether this member is the process that would hold the partition on its node. */
+  isProcessFor(id: NodeId, partition: number): boolean {
+    const count = this.processCounts.get(nodeOf(id)) ?? 1;
+    return processIndexOf(id) === processIndexFor(partition, count);
   }
 
   node(id: NodeId): LayoutNode | undefined {
@@ -497,7 +498,7 @@ function checkTable(
     checkRegions(nodes, table) ??
     checkOwnerCount(width) ??
     checkOwners(data, ownerIndexes, width) ??
-    checkWorkers(data, ownerIndexes, excluded);
+    checkProcesses(data, ownerIndexes, excluded);
   if (problem !== undefined) return problem;
   const invalidOwner = data.nodes.find(
     ({ id }, index) => !members.has(id) && ownerIndexes.includes(index),
@@ -520,27 +521,27 @@ function checkTable(
 }
 
 /** Distinct owners that pass this check are on distinct nodes. */
-function checkWorkers(
+function checkProcesses(
   { nodes, partitionCount }: LayoutData,
   ownerIndexes: Uint16Array,
   excluded: readonly NodeId[],
 ): string | undefined {
-  const workers = nodes.map(({ id }) => workerOf(id));
-  if (workers.every((worker) => worker === 0)) return undefined;
-  const countOf = workerCounts(nodes);
+  const indexes = nodes.map(({ id }) => processIndexOf(id));
+  if (indexes.every((index) => index === 0)) return undefined;
+  const countOf = countProcesses(nodes);
   const counts = nodes.map(({ id }) => countOf.get(nodeOf(id))!);
   const regions = new Map(nodes.map(({ id, region }) => [id, region]));
   for (const [index, { id, region }] of nodes.entries()) {
     const isApart = excluded.includes(id) !== excluded.includes(nodeOf(id));
-    if (isApart || workers[index]! >= counts[index]!) return `${id} lacks a worker of its node`;
+    if (isApart || indexes[index]! >= counts[index]!) return `${id} lacks a process of its node`;
     if (region !== regions.get(nodeOf(id))) return `${id} is not in the region of its node`;
   }
   const width = widthOf(ownerIndexes, partitionCount);
   const wrong = ownerIndexes.findIndex((index, entry) => {
-    return workers[index] !== workerFor(Math.floor(entry / width), counts[index]!);
+    return indexes[index] !== processIndexFor(Math.floor(entry / width), counts[index]!);
   });
   if (wrong < 0) return undefined;
-  return `partition ${Math.floor(wrong / width)} belongs to another worker of its node`;
+  return `partition ${Math.floor(wrong / width)} belongs to another process of its node`;
 }
 
 function checkNodes(nodes: readonly LayoutNode[]): string | undefined {

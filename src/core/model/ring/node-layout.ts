@@ -1,42 +1,42 @@
-/** Converts between members and whole nodes, which operators and strategies see (`workers.ts`). */
+/** Converts between members and the whole nodes that operators and strategies see. */
 import { Layout, type LayoutNode } from "./layout.ts";
-import { type NodeId, nodeOf, workerId, workerOf } from "../node-id.ts";
-import { workerCounts } from "./workers.ts";
+import { type NodeId, nodeOf, memberIdOf, processIndexOf } from "../node-id.ts";
+import { countProcesses } from "./processes.ts";
 
 /** A node as an operator describes it. */
 export interface NodeSpec extends LayoutNode {
-  /** The number of workers, if there are several. */
-  readonly workers?: number | undefined;
+  /** The number of processes, if there are several. */
+  readonly processes?: number | undefined;
 }
 
-/** Returns the workers of a node, which use consecutive ports. */
-export function membersOf({ id, address, workers = 1, ...place }: NodeSpec): LayoutNode[] {
-  return Array.from({ length: workers }, (_, worker) => {
-    return { id: workerId(id, worker), address: workerAddress(address, worker), ...place };
+/** Returns the processes of a node, which use consecutive ports. */
+export function membersOf({ id, address, processes = 1, ...place }: NodeSpec): LayoutNode[] {
+  return Array.from({ length: processes }, (_, index) => {
+    return { id: memberIdOf(id, index), address: processAddress(address, index), ...place };
   });
 }
 
 /** The inverse of `membersOf`. */
 export function nodesOf(members: readonly LayoutNode[]): readonly NodeSpec[] {
-  const counts = workerCounts(members);
+  const counts = countProcesses(members);
   return members
-    .filter(({ id }) => workerOf(id) === 0)
-    .map((node) => (counts.get(node.id) === 1 ? node : { ...node, workers: counts.get(node.id) }));
+    .filter(({ id }) => processIndexOf(id) === 0)
+    .map((one) => (counts.get(one.id) === 1 ? one : { ...one, processes: counts.get(one.id) }));
 }
 
-export function workerAddress(address: string, worker: number): string {
-  return worker === 0 ? address : address.replace(/[0-9]+$/, (port) => `${Number(port) + worker}`);
+export function processAddress(address: string, index: number): string {
+  return index === 0 ? address : address.replace(/[0-9]+$/, (port) => `${Number(port) + index}`);
 }
 
-/** Replaces every worker with its node. Returns `layout` itself if no node has several workers. */
+/** Replaces every process with its node. Returns `layout` itself if each node has only one. */
 export function nodeLayoutOf(layout: Layout): Layout {
   const { nodes: members, change, removed } = layout;
-  if (layout.workers.size === members.length) return layout;
-  const nodes = members.filter(({ id }) => workerOf(id) === 0);
+  if (layout.processCounts.size === members.length) return layout;
+  const nodes = members.filter(({ id }) => processIndexOf(id) === 0);
   const indexes = new Map(nodes.map(({ id }, index) => [id, index]));
   const table = (owners: Uint16Array): Uint16Array =>
     owners.map((index) => indexes.get(nodeOf(members[index]!.id))!);
-  const only = (ids: readonly NodeId[]): NodeId[] => ids.filter((id) => workerOf(id) === 0);
+  const only = (ids: readonly NodeId[]): NodeId[] => ids.filter((id) => processIndexOf(id) === 0);
   return new Layout({
     ...layout.data,
     nodes,

@@ -66,8 +66,8 @@ test("each region gets its own replicas, and both kinds of first replica are spr
 });
 
 test("adding, growing or removing a region moves nothing in the others", () => {
-  const eu = nodesIn("eu", 5, { workers: 2 });
-  const plain = create(nodesIn("eu", 5, { workers: 2, region: undefined }));
+  const eu = nodesIn("eu", 5, { processes: 2 });
+  const plain = create(nodesIn("eu", 5, { processes: 2, region: undefined }));
   let layout = plain;
   for (const count of [0, 3, 4, 0]) {
     layout = valid(plan(layout, { nodes: [...eu, ...nodesIn("us", count)] }));

@@ -9,7 +9,7 @@
  */
 import { formatCount } from "../../base/format-count.ts";
 import { REPLICAS_MAX } from "../buckets/catalogue.ts";
-import { type NodeId, workerOf } from "../node-id.ts";
+import { type NodeId, nodeOf } from "../node-id.ts";
 
 export const REGION_PATTERN: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -29,7 +29,7 @@ export interface Replication {
 
 export interface Region<Node extends Member> {
   readonly name: string;
-  /** Whole nodes, without their other workers. */
+  /** Whole nodes, without their other processes. */
   readonly nodes: readonly Node[];
   /** The desired and the actual number of owners per partition. */
   readonly replicas: number;
@@ -47,7 +47,7 @@ export function regionsOf<Node extends Member>(
   replication: Replication,
 ): readonly Region<Node>[] {
   return [...new Set(members.map(({ region = "" }) => region))].sort().map((name) => {
-    const nodes = members.filter(({ id, region = "" }) => region === name && workerOf(id) === 0);
+    const nodes = members.filter(({ id, region = "" }) => region === name && id === nodeOf(id));
     const replicas = ownReplicas(replication, name) ?? replication.replicas;
     return { name, nodes, replicas, ownersEach: Math.min(replicas, nodes.length) };
   });

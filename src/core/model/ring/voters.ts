@@ -8,7 +8,7 @@
  * Reads and writes do not depend on the voters. Without a majority of them the layout cannot
  * change, but every partition stays available.
  */
-import { type NodeId, workerOf } from "../node-id.ts";
+import { type NodeId, processIndexOf } from "../node-id.ts";
 
 /** One set of voters, or two during a handover from the first set to the second. */
 export type LayoutVoters = readonly (readonly NodeId[])[];
@@ -19,7 +19,7 @@ const VOTERS_MAX = 5;
 
 /**
  * Returns the largest odd number of members, up to five, spread evenly over the regions. Previous
- * voters are preferred, and the rest are taken in the given order. Of the workers of a node, only
+ * voters are preferred, and the rest are taken in the given order. Of the processes of a node, only
  * the first can vote.
  */
 export function selectVoters(
@@ -27,7 +27,7 @@ export function selectVoters(
   regionOf: RegionOf = () => "",
   before: readonly NodeId[] = [],
 ): readonly NodeId[] {
-  const members = candidates.filter((id) => workerOf(id) === 0);
+  const members = candidates.filter((id) => processIndexOf(id) === 0);
   const odd = members.length - ((members.length + 1) % 2);
   const count = Math.max(0, Math.min(odd, VOTERS_MAX));
   const known = before.filter((voter) => members.includes(voter));
@@ -83,7 +83,7 @@ export function checkVoters(
       return `a voter set must have 1, 3 or ${VOTERS_MAX} voters, got ${set.length}`;
     }
     if (new Set(set).size < set.length) return `a voter is listed twice: ${set.join(" ")}`;
-    const nonMember = set.find((voter) => !members.has(voter) || workerOf(voter) > 0);
+    const nonMember = set.find((voter) => !members.has(voter) || processIndexOf(voter) > 0);
     if (nonMember !== undefined) return `the voter ${nonMember} is not a member`;
   }
   return undefined;

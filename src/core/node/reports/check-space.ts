@@ -30,7 +30,8 @@ export function checkSpace(
   if ("kind" in set) return undefined;
   const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = set;
   // In a sloppy quorum, a fallback can stand in for a replica that is down.
-  const hasFallbacks = writePrimaries < writeNeeded && layout.workers.size > writeReplicas.length;
+  const hasFallbacks =
+    writePrimaries < writeNeeded && layout.processCounts.size > writeReplicas.length;
   const isUp = (id: NodeId): boolean => id === resolver.self || resolver.liveness.isConnected(id);
   for (const { mask, needed } of quorumSets ?? [{ mask: -1, needed: writeNeeded }]) {
     const replicas = writeReplicas.filter((_, at) => (mask & (1 << at)) !== 0);

@@ -46,7 +46,7 @@ export interface ClusterHealth {
   readonly unavailablePartitions: readonly number[];
   /** By region, the number of partitions in which a request with `local-quorum` fails. */
   readonly withoutLocalQuorum: ReadonlyMap<string, number>;
-  /** By node. A node with several workers has the state of the one that is worst off. */
+  /** By node. A node with several processes has the state of the one that is worst off. */
   readonly states: ReadonlyMap<string, MemberPresence>;
   readonly linksDown: readonly (readonly [string, string])[];
   /** Set if members are unreachable. Its text ends the next step of their problems. */
@@ -192,7 +192,8 @@ class Assessment {
   }
 
   #adviseRemoval(): RemovalAdvice | undefined {
-    const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
+    const nodes = [...this.#layout.processCounts.keys()];
+    const down = nodes.filter((id) => this.#states.get(id) === "down");
     const { running, votes } = this.#replicas;
     if (down.length === 0 || running.length === 0) return undefined;
     const replacements = running.flatMap((each) => each.replacements);
@@ -370,7 +371,7 @@ class Assessment {
     const layout = this.#layout;
     const { runs, links } = this.#replicas;
     const reaches = (id: string): boolean => runs(id) && links.connects(coordinator, id);
-    const spare = [...layout.workers.keys()]
+    const spare = [...layout.processCounts.keys()]
       .filter((node) => reaches(node) && !owners.some((id) => nodeOf(id) === node))
       .map((node) => layout.regionOf(node));
     return owners.filter((id) => {
@@ -515,7 +516,7 @@ class Assessment {
     else if (certificate !== null) {
       add("certificate-expiring", `has a certificate that expires at ${certificate.expiresAt}`);
     }
-    if (member.startsAlone && this.#layout.workers.size > 1) {
+    if (member.startsAlone && this.#layout.processCounts.size > 1) {
       add("join-missing", "would start a second cluster if it lost its data");
     }
     if (gcDelay !== "") add("tombstones-waiting", gcDelay);

@@ -291,7 +291,7 @@ export interface DesiredMemberInput {
   readonly weight?: number;
   readonly zone?: string | undefined;
   readonly region?: string;
-  readonly workers?: number;
+  readonly processes?: number;
 }
 
 /** The response of `POST /v1/layout/plan`. Sizes and times are estimates. */

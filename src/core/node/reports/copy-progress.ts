@@ -11,7 +11,7 @@ import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import type { CopyProgress } from "./cluster-view.ts";
 import type { WorkReport } from "./status.ts";
 
-/** By member, including each worker. */
+/** By member, including each process. */
 export type SizeReports = ReadonlyMap<string, Pick<WorkReport, "sizes" | "incomingBytesPerSecond">>;
 
 interface Copy {
@@ -55,10 +55,10 @@ export class ClusterSizes {
     return this.#progressOf(copies);
   }
 
-  /** `refilling` has the partitions that the workers of one node have yet to refill. */
-  refillProgress(workers: readonly string[], refilling: ReadonlySet<number>): CopyProgress {
+  /** `refilling` has the partitions that the processes of one node have yet to refill. */
+  refillProgress(processes: readonly string[], refilling: ReadonlySet<number>): CopyProgress {
     const copies = this.partitions.flatMap((_, partition) => {
-      const to = this.#layout.owners(partition).find((id) => workers.includes(id));
+      const to = this.#layout.owners(partition).find((id) => processes.includes(id));
       return to === undefined ? [] : { to, partition, isDone: !refilling.has(partition) };
     });
     return this.#progressOf(copies);

@@ -1,7 +1,7 @@
 /**
- * The numbers that each member counts, and that add up over workers and nodes. Each one is a field
- * of the node's status, of the cluster's status and of the history, and also a Prometheus metric.
- * `server/runtime/read-counters.ts` reads their values.
+ * The numbers that each member counts, and that add up over processes and nodes. Each one is a
+ * field of the node's status, of the cluster's status and of the history, and also a Prometheus
+ * metric. `server/runtime/read-counters.ts` reads their values.
  */
 import type { Count } from "../../base/count.ts";
 

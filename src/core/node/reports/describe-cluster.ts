@@ -35,7 +35,7 @@ export interface ClusterPoll {
   readonly layout: Layout;
   readonly servedBy: string;
   readonly time: number;
-  /** Like `layout` and `work`, this has an entry for each worker. */
+  /** Like `layout` and `work`, this has an entry for each process. */
   readonly statuses: readonly NodeStatus[];
   readonly work: ReadonlyMap<string, WorkReport>;
 }
@@ -180,10 +180,10 @@ function describeRefill(
   sizes: ClusterSizes,
 ): MemberStats["refill"] {
   if (refill.remaining === 0) return null;
-  const workers = statuses.filter((each) => nodeOf(each.id) === id);
-  const refilling = new Set(workers.flatMap(({ condition }) => condition.refilling));
+  const processes = statuses.filter((each) => nodeOf(each.id) === id);
+  const refilling = new Set(processes.flatMap(({ condition }) => condition.refilling));
   const progress = sizes.refillProgress(
-    workers.map((each) => each.id),
+    processes.map((each) => each.id),
     refilling,
   );
   return { ...progress, ...explainRefill(refill, progress.etaMs) };

@@ -1,17 +1,17 @@
-/** Combines the statuses of a node's workers into the status of the node. */
+/** Combines the statuses of a node's processes into the status of the node. */
 import type { Layout } from "../../model/ring/layout.ts";
-import { nodeOf, workerOf } from "../../model/node-id.ts";
+import { nodeOf, processIndexOf } from "../../model/node-id.ts";
 import { combineJournals } from "./journal-totals.ts";
 import type { NodeStatus, PeerStatus } from "./status.ts";
 import { mapCounters } from "./counters.ts";
 
-/** Returns one status per node. A node is omitted unless all of its workers have responded. */
+/** Returns one status per node. A node is omitted unless all of its processes have responded. */
 export function nodeStatuses(layout: Layout, members: readonly NodeStatus[]): NodeStatus[] {
-  if (layout.workers.size === layout.nodes.length) return [...members];
+  if (layout.processCounts.size === layout.nodes.length) return [...members];
   const byNode = groupByNode(members);
-  return [...layout.workers].flatMap(([id, count]) => {
-    const workers = byNode.get(id) ?? [];
-    return workers.length === count ? [combine(workers)] : [];
+  return [...layout.processCounts].flatMap(([id, count]) => {
+    const processes = byNode.get(id) ?? [];
+    return processes.length === count ? [combine(processes)] : [];
   });
 }
 
@@ -26,13 +26,13 @@ function groupByNode<Item extends { readonly id: string }>(
   return groups;
 }
 
-/** Counts are added up. A condition is taken from the worker for which it is the worst. */
-function combine(workers: readonly NodeStatus[]): NodeStatus {
-  const first = workers.find(({ id }) => workerOf(id) === 0)!;
-  const worst = (badness: (worker: NodeStatus) => number | boolean | null): NodeStatus =>
-    workers.reduce((one, other) => (Number(badness(other)) > Number(badness(one)) ? other : one));
-  const total = addUp(workers);
-  const peers = groupByNode(workers.flatMap((worker) => worker.peers));
+/** Counts are added up. A condition is taken from the process for which it is the worst. */
+function combine(processes: readonly NodeStatus[]): NodeStatus {
+  const first = processes.find(({ id }) => processIndexOf(id) === 0)!;
+  const worst = (badness: (status: NodeStatus) => number | boolean | null): NodeStatus =>
+    processes.reduce((one, other) => (Number(badness(other)) > Number(badness(one)) ? other : one));
+  const total = addUp(processes);
+  const peers = groupByNode(processes.flatMap((status) => status.peers));
   const { requests, memory, clients, log, damagedKeys } = total;
   const { tombstones, blocked, collected, collectedPerSecond } = total.tombstones;
   const oldest = worst(({ repair }) => repair.oldestVerifiedMs).repair;
@@ -44,7 +44,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     requests: {
       ...requests,
       durations: first.requests.durations.map((_, bucket) =>
-        addUp(workers.map((worker) => worker.requests.durations[bucket]!)),
+        addUp(processes.map((status) => status.requests.durations[bucket]!)),
       ),
     },
     log,
@@ -63,7 +63,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     repair: { ...total.repair, oldestVerifiedMs: oldest.oldestVerifiedMs },
     load: worst(({ load }) => load.pressure + Number(load.disk.isDegraded)).load,
     tombstones: {
-      ...worst((worker) => worker.tombstones.tombstones).tombstones,
+      ...worst((status) => status.tombstones.tombstones).tombstones,
       tombstones,
       blocked,
       collected,

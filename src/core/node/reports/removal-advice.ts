@@ -46,10 +46,10 @@ export function adviseRemoval(
   const nodes = before.nodes.flatMap((node) => {
     const standby = standbys.get(node.id);
     if (standby === undefined) return down.includes(node.id) ? [] : [node];
-    const { workers: _, ...inherited } = node;
-    const { id, address, zone, workers } = standby;
+    const { processes: _, ...inherited } = node;
+    const { id, address, zone, processes } = standby;
     const own = { id: layout.idForName(id), address, zone: zone || node.zone };
-    return [{ ...inherited, ...own, ...(workers > 1 && { workers }) }];
+    return [{ ...inherited, ...own, ...(processes > 1 && { processes }) }];
   });
   const remaining = {
     ...before,
@@ -75,8 +75,8 @@ export function adviseRemoval(
   const loss = lost.length > 0 ? ` --accept-data-loss ${names}` : "";
   const flags = loss + (target.isForced ? " --force" : "");
   const cost = costs.length === 0 ? "" : ` (this ${costs.join(", and ")})`;
-  const replaced = [...standbys].map(([dead, { id, address, zone, workers }]) => {
-    const count = workers === layout.workers.get(dead) ? "" : `/${workers}`;
+  const replaced = [...standbys].map(([dead, { id, address, zone, processes }]) => {
+    const count = processes === layout.processCounts.get(dead) ? "" : `/${processes}`;
     return ` --replace ${nodeName(dead)}=${id}=${address}${count}${zone && `@${zone}`}`;
   });
   const removed = down.filter((id) => !standbys.has(id)).map(nodeName);

@@ -18,7 +18,7 @@ export function checkSafeToStop(
   member: string,
   conditions: readonly NodeCondition[],
 ): StopVerdict {
-  // All workers of a node stop together.
+  // All processes of a node stop together.
   const node = nodeOf(member);
   const remaining = new Replicas(conditions.filter(({ id }) => nodeOf(id) !== node));
   // Linearizable buckets need a majority, however low R and W are.

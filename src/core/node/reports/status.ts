@@ -139,7 +139,7 @@ export interface NodeStatus extends NodeCounters {
   readonly restoreCheck: string | null;
   /** The reasons that a running node is not ready yet. Empty when it is ready. */
   readonly notReady: readonly string[];
-  /** What the node can do right now. With several workers, this is the condition of the first. */
+  /** What the node can do right now. With several processes, this is the condition of the first. */
   readonly condition: NodeCondition;
   /** The first keys whose rows are unreadable on this node, as `bucket/key`. */
   readonly damagedKeys: readonly string[];

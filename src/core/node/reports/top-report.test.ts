@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toBinary } from "../../base/utf8.ts";
 import { type Key, keyOf } from "../../model/keys/key.ts";
-import { workerId } from "../../model/node-id.ts";
+import { memberIdOf } from "../../model/node-id.ts";
 import { keyNameOf, type MemberTopReport, mergeTopReports } from "./top-report.ts";
 
 function reply(id: string, rates: Record<string, number>, bytes: number) {
@@ -23,8 +23,8 @@ test("top report: adds the rates of a key, but not the sizes of its replicas", (
   const replies = [
     reply("n0", { local: 9, spread: 3 }, 50),
     reply("n1", { spread: 4, cold: 1 }, 70),
-    reply(workerId("n1", 1), { spread: 2 }, 60),
-    { node: { id: workerId("n2", 1) }, report: undefined },
+    reply(memberIdOf("n1", 1), { spread: 2 }, 60),
+    { node: { id: memberIdOf("n2", 1) }, report: undefined },
   ];
   assert.deepEqual(mergeTopReports(replies, 2), {
     hotKeys: [

@@ -118,7 +118,7 @@ function escapeBytes(bytes: string): string {
   }).join("");
 }
 
-/** Returns text such as `redis 10.0.0.7:52114 (worker-1, token shop)`. */
+/** Returns text such as `redis 10.0.0.7:52114 (checkout, token shop)`. */
 export function formatClient({ protocol, address, name, token }: RequestClient): string {
   const details = [name, token && `token ${token}`].filter(Boolean).join(", ");
   return [protocol, address, details && `(${details})`].filter(Boolean).join(" ");

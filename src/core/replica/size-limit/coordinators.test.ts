@@ -10,7 +10,7 @@ import type { UsageReport } from "./messages.ts";
 
 test("size limit coordinators: only connections to other nodes count for isolation", () => {
   const nodes = ["a", "b", "c"].map((id) => {
-    return { id: nodeId(id), address: "", weight: 1, zone: "", workers: 2 };
+    return { id: nodeId(id), address: "", weight: 1, zone: "", processes: 2 };
   });
   const spec = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
   const layout = planLayout(balancedPlacement, spec) as Layout;
@@ -27,7 +27,7 @@ test("size limit coordinators: only connections to other nodes count for isolati
     coordinators.onReport(0, nodeId(peer), { hasHints: false, isBehind: false } as UsageReport);
     return coordinators.isBehind(nodeId("a"));
   };
-  assert.equal(isBehindAfter("b", ["a~w1"]), true);
-  assert.equal(isBehindAfter("b", ["a~w1", "c"]), false);
-  assert.equal(isBehindAfter("a~w1", []), false);
+  assert.equal(isBehindAfter("b", ["a~p1"]), true);
+  assert.equal(isBehindAfter("b", ["a~p1", "c"]), false);
+  assert.equal(isBehindAfter("a~p1", []), false);
 });

@@ -70,7 +70,7 @@ export class Coordinators {
     const { self, layout, isUp, hasHintsFor, hasRows } = this.#deps;
     this.#hasHints.set(peer, false);
     this.expectReports(now);
-    // The workers of a node stay connected to each other while the node is isolated.
+    // The processes of a node stay connected to each other while the node is isolated.
     const isRemote = (id: NodeId): boolean => nodeOf(id) !== nodeOf(self);
     if (!isRemote(peer)) return;
     // A node with hints for its only peer has served writes, so that peer is the one that was away.

@@ -14,7 +14,7 @@ const StandbyNode = v.object({
   id: v.string(),
   address: v.string(),
   zone: v.string(),
-  workers: v.number(),
+  processes: v.number(),
 });
 
 const RequestCounts = v.object({

@@ -46,12 +46,12 @@ export interface RangeSource {
    */
   readonly reversesFlags: boolean;
   /** Tells the worker thread how to open the database. */
-  readonly workerData: () => { url: string; path: string; options: object };
+  readonly threadData: () => { url: string; path: string; options: object };
 }
 
 export class LibraryRanges {
   readonly #source: RangeSource;
-  #worker: Worker | undefined = undefined;
+  #thread: Worker | undefined = undefined;
   #exited: Promise<void> | undefined = undefined;
   #hasExited = false;
   readonly #waiting: (() => void)[] = [];
@@ -74,20 +74,20 @@ export class LibraryRanges {
   /** If the thread has failed, this resolves at once, and ranges are read on the event loop. */
   async prefetch(range: EngineKeyRange): Promise<void> {
     if (this.#hasExited) return;
-    const worker = (this.#worker ??= this.#start());
+    const thread = (this.#thread ??= this.#start());
     // A view would be sent with the whole buffer of its pool.
     const options = this.#optionsOf(range, new Uint8Array(range.gte), new Uint8Array(range.lt));
-    worker.ref();
+    thread.ref();
     await new Promise<void>((resolve) => {
       this.#waiting.push(resolve);
-      worker.postMessage(options);
+      thread.postMessage(options);
     });
-    if (this.#waiting.length === 0) worker.unref();
+    if (this.#waiting.length === 0) thread.unref();
   }
 
   async close(): Promise<void> {
-    this.#worker?.ref();
-    this.#worker?.postMessage(null);
+    this.#thread?.ref();
+    this.#thread?.postMessage(null);
     await this.#exited;
   }
 
@@ -109,20 +109,20 @@ export class LibraryRanges {
     const resourceLimits = { maxYoungGenerationSizeMb: 3 };
     const options = {
       eval: true,
-      workerData: this.#source.workerData(),
+      workerData: this.#source.threadData(),
       execArgv: [],
       resourceLimits,
     };
-    const worker = new Worker(PROGRAM, options);
-    worker.on("message", () => this.#waiting.shift()?.()).on("error", () => {});
+    const thread = new Worker(PROGRAM, options);
+    thread.on("message", () => this.#waiting.shift()?.()).on("error", () => {});
     this.#exited = new Promise((exited) => {
-      worker.on("exit", () => {
+      thread.on("exit", () => {
         this.#hasExited = true;
         for (const resolve of this.#waiting.splice(0)) resolve();
         exited();
       });
     });
-    return worker;
+    return thread;
   }
 }
 

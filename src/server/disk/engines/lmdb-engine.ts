@@ -10,7 +10,7 @@
  * LMDB allows several processes to open one directory, so the caller must lock it.
  */
 import type * as Lmdb from "lmdb";
-import { importOptional, specifierForWorker } from "../../optional-package.ts";
+import { importOptional, specifierForThread } from "../../optional-package.ts";
 import { asBuffer, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineKeyRange, StorageEngine } from "./storage-engine.ts";
 
@@ -44,7 +44,7 @@ export const lmdbEngine: StorageEngine = {
     const ranges = new LibraryRanges({
       database,
       reversesFlags: true,
-      workerData: () => ({ url: specifierForWorker("lmdb"), path, options: OPTIONS }),
+      threadData: () => ({ url: specifierForThread("lmdb"), path, options: OPTIONS }),
     });
     return {
       get: (key) => database.getBinary(key),

@@ -13,7 +13,7 @@
 import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { SyncKind } from "../../../core/storage/engine.ts";
-import { importOptional, MissingPackageError, specifierForWorker } from "../../optional-package.ts";
+import { importOptional, MissingPackageError, specifierForThread } from "../../optional-package.ts";
 import { asBuffer, type GetRangeOptions, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineEntry, StorageEngine } from "./storage-engine.ts";
 
@@ -118,7 +118,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
   const ranges = new LibraryRanges({
     database,
     reversesFlags: false,
-    workerData: () => ({ url: specifierForWorker(PACKAGE), path, options }),
+    threadData: () => ({ url: specifierForThread(PACKAGE), path, options }),
   });
   let indexBytes = 0;
   const resizeCache = (): void => {

@@ -2,7 +2,7 @@
 import type { Fault, FaultKind } from "../fault-plan.ts";
 
 const OF_SEVERAL_NODES: readonly FaultKind[] = ["split", "bridge", "ring", "power-cut-most"];
-/** The workers of these features race on purpose. */
+/** The loops of these features race on purpose. */
 const CONDITIONAL = ["linearizable", "list"];
 /** The features in Dynamo buckets, whose writes are not resent. */
 const DYNAMO = [

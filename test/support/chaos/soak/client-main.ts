@@ -37,7 +37,7 @@ export interface ClientResponse extends MayFail {
   readonly waitsFor?: readonly string[];
 }
 
-const WORKERS = 64;
+const LOOPS = 64;
 const CONNECT_WITHIN_MS = 60_000;
 const FINAL_WITHIN_MS = 30_000;
 /** The time that the change feed gets for the deletes and repairs after its last put. */
@@ -52,7 +52,7 @@ const redis = new RedisPorts(settings.redisAddresses, random);
 const workload = new Workload(store, redis, operations, random);
 const jobs = new Jobs(store, operations);
 const weighted = workload.features.flatMap((each) => Array<Feature>(each.weight).fill(each));
-let workers: readonly Promise<void>[] = [];
+let loops: readonly Promise<void>[] = [];
 let isOver = false;
 let responded: Promise<unknown> = Promise.resolve();
 
@@ -73,7 +73,7 @@ async function execute(command: ClientCommand): Promise<Partial<ClientResponse>>
     case "start":
       await workload.prepare();
       await jobs.start();
-      workers = Array.from({ length: WORKERS }, work);
+      loops = Array.from({ length: LOOPS }, work);
       return {};
     case "sample":
       workload.feed.reportMissing(now() - JOURNAL_RETENTION_MS);
@@ -132,10 +132,10 @@ function unfinishedWork({ state, notReady, hints, condition }: NodeStatus): read
   ];
 }
 
-/** Stops the workers. Every feature must then accept a write, and every key must be readable. */
+/** Stops the loops. Every feature must then accept a write, and every key must be readable. */
 async function finish(): Promise<void> {
   isOver = true;
-  await Promise.all([...workers, jobs.finish()]);
+  await Promise.all([...loops, jobs.finish()]);
   for (const feature of workload.features) {
     await retried(FINAL_WITHIN_MS, async () => (await visit(feature, 0))());
   }
@@ -147,7 +147,7 @@ async function finish(): Promise<void> {
       await retried(FINAL_WITHIN_MS, read);
     }
   };
-  await Promise.all(Array.from({ length: WORKERS }, readAll));
+  await Promise.all(Array.from({ length: LOOPS }, readAll));
   const until = now() + FINAL_WITHIN_MS;
   while (!workload.feed.isComplete && now() < until) await sleep(100);
   await sleep(FEED_END_MS);

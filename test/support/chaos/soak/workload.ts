@@ -1,6 +1,6 @@
 /**
- * The workload of a soak run: a list of features, each with a fixed number of keys that all workers
- * share. A worker reads a key before it changes it, so a write is checked before it is replaced.
+ * The workload of a soak run: a list of features, each with a fixed number of keys that all loops
+ * share. A loop reads a key before it changes it, so a write is checked before it is replaced.
  *
  * Every value and every member is made from an ID that is unique within the run. The amount of live
  * data is constant after a few minutes, so any later growth is the store's own.

@@ -67,7 +67,7 @@ class ExpiryChecker extends BaseChecker {
 
   #checkTime(node: NodeId): void {
     const { run } = this;
-    this.#majority = Math.min(this.#majority, Math.floor(run.layout.workers.size / 2) + 1);
+    this.#majority = Math.min(this.#majority, Math.floor(run.layout.processCounts.size / 2) + 1);
     const ms = run.clocks(node).confirmedMs - CLOCK_TOLERANCE_MS - ROUNDING_MS;
     const reached = run.nodes.filter((each) => run.clocks(each).highestMs >= ms);
     if (reached.length >= this.#majority || this.violations.length > 0) return;

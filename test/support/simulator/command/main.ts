@@ -79,7 +79,7 @@ function defineSim(command: Command): void {
         .conflicts("seed"),
     )
     .addOption(
-      new Option("--jobs <count>", "worker threads for --seeds")
+      new Option("--jobs <count>", "threads for --seeds")
         .argParser(integerIn(1, JOBS_MAX))
         .default(Math.min(2, availableParallelism()), "2, or 1 on a single core"),
     );

@@ -1,6 +1,6 @@
 /**
  * Describes how `npm run sim` runs a seed: the options that the seed draws, the overrides from the
- * command line, and an optional injected bug. A plan is plain data, so it can be passed to a worker
+ * command line, and an optional injected bug. A plan is plain data, so it can be passed to another
  * thread.
  */
 import { INJECTED_BUGS } from "../bugs/index.ts";

@@ -1,5 +1,5 @@
 /**
- * Distributes seeds over worker threads. A worker takes the next seed when it finishes one, so a
+ * Distributes seeds over threads. A thread takes the next seed when it finishes one, so a
  * long run does not delay the others. Results arrive in no particular order.
  */
 import { Worker } from "node:worker_threads";
@@ -16,9 +16,9 @@ export async function runSeeds<Result>(
   onResult: (result: Result) => void,
 ): Promise<void> {
   let next = from;
-  const worker = (): Promise<void> =>
+  const runThread = (): Promise<void> =>
     new Promise((resolve, reject) => {
-      const thread = new Worker(new URL("./worker.js", import.meta.url), {
+      const thread = new Worker(new URL("./thread.js", import.meta.url), {
         workerData: work.plan,
       });
       const sendNext = (): void => {
@@ -33,5 +33,5 @@ export async function runSeeds<Result>(
       sendNext();
     });
   const count = Math.min(work.jobs, to - from + 1);
-  await Promise.all(Array.from({ length: count }, worker));
+  await Promise.all(Array.from({ length: count }, runThread));
 }

@@ -58,9 +58,9 @@ function nextOf(decision: ReplacementDecision): Layout {
 }
 
 test("replacement: the layout records a replaced node until it is in the target again", () => {
-  const before = cluster(4, () => ({ workers: 2 }));
+  const before = cluster(4, () => ({ processes: 2 }));
   const next = withMaintenance(nextOf(decide(before)), true);
-  assert.deepEqual([next.change!.leaving, next.change!.lost], [["n0", "n0~w1"], []]);
+  assert.deepEqual([next.change!.leaving, next.change!.lost], [["n0", "n0~p1"], []]);
   const writer = new ByteWriter();
   writeLayout(writer, next);
   const read = readLayout(new ByteReader(writer.finish()))!;

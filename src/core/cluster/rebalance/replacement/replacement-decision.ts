@@ -20,7 +20,7 @@ import type { SurveyReport } from "../messages.ts";
 export interface ReplacementView {
   /** The replacement time. */
   readonly afterMs: number;
-  /** For how long the deciding member has reached no worker of each silent node. */
+  /** For how long the deciding member has reached no process of each silent node. */
   readonly silentMs: ReadonlyMap<NodeId, number>;
   /** The responses to the latest survey, by member. There are none early in the countdown. */
   readonly reports: ReadonlyMap<NodeId, SurveyReport>;
@@ -99,7 +99,7 @@ export function isOutage(
 /** Returns all nodes except the silent ones that are leaving. */
 function expectedNodes(layout: Layout, isSilent: (node: NodeId) => boolean): readonly NodeId[] {
   const leaving = layout.change?.leaving ?? [];
-  return [...layout.workers.keys()].filter((id) => !(leaving.includes(id) && isSilent(id)));
+  return [...layout.processCounts.keys()].filter((id) => !(leaving.includes(id) && isSilent(id)));
 }
 
 /** Other silent nodes do not count as remaining, because they can receive no partition. */

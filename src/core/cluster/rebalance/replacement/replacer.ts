@@ -187,7 +187,7 @@ export class Replacer {
     return [...silentMs.keys()].filter((id) => !leaving.includes(id));
   }
 
-  /** A node is silent for as long as all of its workers are. */
+  /** A node is silent for as long as all of its processes are. */
   #silentMs(now: Instant): ReadonlyMap<NodeId, number> {
     const { downtime, isUp } = this.#deps;
     const { nodes } = this.#deps.layout();
@@ -202,6 +202,6 @@ export class Replacer {
   }
 }
 
-function standbyNodeOf({ id, address, zone, workers = 1 }: NodeSpec): StandbyNode {
-  return { id, address, zone, workers };
+function standbyNodeOf({ id, address, zone, processes = 1 }: NodeSpec): StandbyNode {
+  return { id, address, zone, processes };
 }

@@ -456,9 +456,9 @@ export class Refill {
     if (now < this.#startedAt + CONNECT_GRACE_MS) return false;
     if (this.#deps.isTrusted) return true;
     const peers = [...this.#inventories.values()];
-    // The workers of a node lose their disk together, so they count as one.
+    // The processes of a node lose their disk together, so they count as one.
     const { size } = new Set([this.#deps.self, ...this.#inventories.keys()].map(nodeOf));
-    const isMost = size > 1 && 2 * size > this.#deps.layout().workers.size;
+    const isMost = size > 1 && 2 * size > this.#deps.layout().processCounts.size;
     return isMost && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
   }
 

@@ -55,10 +55,10 @@ export function planChange(
     const problem = removed.includes(id) ? "was removed" : "is not a valid member id";
     return { problem: `${id} ${problem}: the node ${nodeName(id)} has the id ${expected}` };
   }
-  for (const { id, workers = 1 } of nodes) {
-    const current = from.workers.get(id) ?? workers;
-    if (workers === current) continue;
-    return { problem: `the number of workers of ${id} is fixed at ${current}: replace the node` };
+  for (const { id, processes = 1 } of nodes) {
+    const current = from.processCounts.get(id) ?? processes;
+    if (processes === current) continue;
+    return { problem: `the number of processes of ${id} is fixed at ${current}: replace the node` };
   }
   const unsafe =
     checkRegionChange(from, target) ??
@@ -95,7 +95,7 @@ export function stepTowards(
   if (staying !== undefined) {
     return { problem: `${staying} cannot be declared lost: the change must remove or replace it` };
   }
-  const unknown = newlyLost.find((id) => !from.workers.has(id));
+  const unknown = newlyLost.find((id) => !from.processCounts.has(id));
   if (unknown !== undefined) return { problem: `${unknown} is not a member of the cluster` };
   const members = from.nodes.map(({ id }) => id).filter((id) => newlyLost.includes(nodeOf(id)));
   if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, members);
@@ -125,9 +125,8 @@ function checkRegionChange(from: Layout, { nodes }: TargetLayout): string | unde
   }
   if (moved === undefined) return undefined;
   const together = members.filter(({ region }) => region === moved.region);
-  if (together.length === from.workers.size && Object.keys(from.regionReplicas).length === 0) {
-    return undefined;
-  }
+  const isEveryNode = together.length === from.processCounts.size;
+  if (isEveryNode && Object.keys(from.regionReplicas).length === 0) return undefined;
   return (
     "the current members must all stay, in one region without its own number of replicas, while " +
     "their region is named: add the nodes of other regions as new members"
@@ -172,8 +171,8 @@ export function matchesTarget(layout: Layout, target: TargetLayout): boolean {
 function canonicalForm(target: TargetLayout): string {
   const { strategy, virtualNodes, nodes } = target;
   const names = nodes
-    .map(({ id, weight, zone, region, workers = 1 }) =>
-      [id, weight, zone, region, workers].join(" "),
+    .map(({ id, weight, zone, region, processes = 1 }) =>
+      [id, weight, zone, region, processes].join(" "),
     )
     .sort();
   return [formatReplication(target), strategy, tokenCountOf(strategy, virtualNodes), ...names].join(

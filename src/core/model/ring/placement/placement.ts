@@ -8,17 +8,17 @@
  * A strategy must return min(replicas, nodes) distinct owners for each partition, with the
  * preferred coordinator first, and must respect the zone rule (see `zones.ts`). It sees whole nodes
  * only, and one region at a time. `planLayout` joins the regions, and then replaces each owner with
- * one of its workers (see `workers.ts`).
+ * one of its processes (see `processes.ts`).
  */
 import { assert } from "../../../base/assert.ts";
 import { Assignment } from "./assignment.ts";
 import { chooseCoordinators } from "../coordinators.ts";
 import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "../layout.ts";
-import { type NodeId, workerId, workerOf } from "../../node-id.ts";
+import { type NodeId, memberIdOf, processIndexOf } from "../../node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "../node-layout.ts";
 import { ownerCount, regionsOf, type Replication } from "../regions.ts";
 import { declaredGrouped, type GroupedBucket } from "../groups.ts";
-import { workerFor } from "../workers.ts";
+import { processIndexFor } from "../processes.ts";
 import { zonesOf } from "./zones.ts";
 
 export interface PlacementStrategy {
@@ -64,8 +64,8 @@ export function planLayout(
       problem: `the partition count of a cluster is fixed at ${fixed}, got ${partitionCount}`,
     };
   }
-  const worker = spec.nodes.find(({ id }) => workerOf(id) > 0);
-  if (worker !== undefined) return { problem: `${worker.id} is a worker: name its node instead` };
+  const member = spec.nodes.find(({ id }) => processIndexOf(id) > 0);
+  if (member !== undefined) return { problem: `${member.id} is not a node: name its node instead` };
   const nodes = spec.nodes.toSorted(compareIds);
   if (strategy.ignoresWeights && nodes.some(({ weight }) => weight !== nodes[0]!.weight)) {
     return { problem: `the placement ${strategy.name} needs the same weight on all nodes` };
@@ -88,8 +88,8 @@ export function planLayout(
   const table = placeRegions(strategy, request);
   spreadCoordinators(table, request, previous === undefined ? [] : declaredGrouped(previous));
   const ownerIndexes = table.map((index, entry) => {
-    const { id, workers = 1 } = nodes[index]!;
-    return indexes.get(workerId(id, workerFor(Math.floor(entry / width), workers)))!;
+    const { id, processes = 1 } = nodes[index]!;
+    return indexes.get(memberIdOf(id, processIndexFor(Math.floor(entry / width), processes)))!;
   });
   return new Layout({ ...header, nodes: members, ownerIndexes });
 }

@@ -1,4 +1,4 @@
-/** The worker thread of `pool.ts`. It runs one seed at a time and posts each result. */
+/** One thread of `pool.ts`. It runs one seed at a time and posts each result. */
 import { parentPort, workerData } from "node:worker_threads";
 import { checkedRun, injectBug, type QueuePlan, type SimPlan } from "./plan.ts";
 import { checkedQueueRun } from "./queue-runs.ts";

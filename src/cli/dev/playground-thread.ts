@@ -1,4 +1,4 @@
-/** The web worker of the playground. It runs in a browser and imports no Node.js modules. */
+/** The playground's thread, a Web Worker. It runs in a browser and imports no Node.js modules. */
 import { Player, type PlayerCommand, type PlayerFrame } from "../../sim/playground/player.ts";
 
 declare const self: {

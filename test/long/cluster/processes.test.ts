@@ -1,4 +1,4 @@
-/** Tests `gramme start --workers` with real processes: nodes of two workers and of one. */
+/** Tests `gramme start --processes` with real processes: nodes of two processes and of one. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -17,33 +17,33 @@ import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
 
 const KEYS = Array.from({ length: 40 }, (_, index) => `key${index}`);
 
-test("workers: a node with several workers is served, seen, stopped and replaced as one", async (t) => {
+test("processes: a node with several processes is served, seen, stopped and replaced as one", async (t) => {
   const base = await freeBasePort(10);
   const [redis, http] = [base + 8, `http://${at(base + 9)}`];
   const address = (node: number): string => at(base + 2 * node);
-  const root = mkdtempSync(join(tmpdir(), "gramme-workers-"));
+  const root = mkdtempSync(join(tmpdir(), "gramme-processes-"));
   const started: RunningProcess[] = [];
   t.after(async () => {
     await Promise.all(started.map((running) => running.stop()));
     rmSync(root, { recursive: true, force: true });
   });
   const peers = `n0=${address(0)}/2,n1=${address(1)}/2,n2=${address(2)}/1`;
-  const argsOf = (node: number, workers: number): string[] => [
-    ...`start --id n${node} --listen ${address(node)} --workers ${workers}`.split(" "),
+  const argsOf = (node: number, processes: number): string[] => [
+    ...`start --id n${node} --listen ${address(node)} --processes ${processes}`.split(" "),
     ...SMALL_RESERVE,
     "--data-dir",
     join(root, `n${node}`),
     ...(node === 3 ? ["--join", address(0)] : ["--peers", peers, ...SMALL_RING]),
     ...(node === 0 ? ["--redis", at(redis), "--http", at(base + 9)] : []),
   ];
-  const start = (node: number, workers: number): RunningProcess => {
-    started.push(RunningProcess.watch(argsOf(node, workers)));
+  const start = (node: number, processes: number): RunningProcess => {
+    started.push(RunningProcess.watch(argsOf(node, processes)));
     return started.at(-1)!;
   };
   const [n0, n1, n2] = [start(0, 2), start(1, 2), start(2, 1)];
   for (const node of [n0, n1, n2]) await output(node, /^ready .* of 2 peers/m);
 
-  // Consecutive connections go to different workers.
+  // Consecutive connections go to different processes.
   using one = new RawRedisClient(redis);
   using other = new RawRedisClient(redis);
   for (const client of [one, other]) await client.send("GRAMME.BUCKET default");
@@ -55,7 +55,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   other.socket.write("SUBSCRIBE news\r\n");
   await once(other.socket, "data");
   const message = once(other.socket, "data");
-  assert.equal(await one.send("PUBLISH news hello"), ":1\r\n", "the other worker's subscriber");
+  assert.equal(await one.send("PUBLISH news hello"), ":1\r\n", "the other process's subscriber");
   assert.match(String(await message), /hello/);
 
   const cli = ["--node", address(0)];
@@ -66,24 +66,24 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   );
   const metrics = await (await fetch(`${http}/metrics`)).text();
   assert.equal(metrics.match(/^# TYPE process_cpu_seconds_total/gm)?.length, 1);
-  assert.equal(metrics.match(/^process_cpu_seconds_total\{worker="[01]"\} /gm)?.length, 2);
+  assert.equal(metrics.match(/^process_cpu_seconds_total\{process="[01]"\} /gm)?.length, 2);
   const statusOf = async (path: string): Promise<number> => (await fetch(http + path)).status;
   await eventually("safe", async () => assert.equal(await statusOf("/v1/safe-to-stop"), 200));
 
-  // The crash of one worker stops its node, and the others keep a quorum of every partition.
+  // The crash of one process stops its node, and the others keep a quorum of every partition.
   const client = await RemoteClient.connect([address(0)]);
-  const { pid } = (await client.status(nodeId("n1~w1"))) as NodeStatus;
+  const { pid } = (await client.status(nodeId("n1~p1"))) as NodeStatus;
   await client.close();
   process.kill(pid, "SIGKILL");
   assert.equal(await n1.ended(), 3);
-  assert.match(n1.stderr, /n1 has failed: worker 1 has ended with SIGKILL/);
+  assert.match(n1.stderr, /n1 has failed: process 1 has ended with SIGKILL/);
   await assertAllKeys();
   assert.equal(await statusOf("/v1/safe-to-stop"), 503);
-  for (const workers of [1, 3]) {
-    const alone = argsOf(1, workers).filter((arg) => arg !== "--peers" && arg !== peers);
+  for (const processes of [1, 3]) {
+    const alone = argsOf(1, processes).filter((arg) => arg !== "--peers" && arg !== peers);
     const { code, stderr } = await gramme(alone);
     assert.equal(code, 5, stderr);
-    assert.match(stderr, /it was written with --workers 2/);
+    assert.match(stderr, /it was written with --processes 2/);
   }
   await output(start(1, 2), /^ready /m);
 
@@ -98,7 +98,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   assert.equal(n0.log.match(/^(listening|ready|stopped) n0/gm)?.length, 3, n0.log);
 });
 
-test("workers: the first node of a grown cluster stops if it has lost its data", async (t) => {
+test("processes: the first node of a grown cluster stops if it has lost its data", async (t) => {
   const base = await freeBasePort(3);
   const [first, second] = [at(base), at(base + 2)];
   const start = (flags: string): RunningProcess => {
@@ -106,7 +106,7 @@ test("workers: the first node of a grown cluster stops if it has lost its data",
     t.after(() => running.stop());
     return running;
   };
-  const flags = `--id n0 --listen ${first} --workers 2 ${SMALL_RING.join(" ")}`;
+  const flags = `--id n0 --listen ${first} --processes 2 ${SMALL_RING.join(" ")}`;
   const n0 = start(flags);
   await output(n0, /^ready /m);
   await output(start(`--id n1 --listen ${second} --join ${first}`), /--add n1=/);
@@ -122,13 +122,13 @@ test("workers: the first node of a grown cluster stops if it has lost its data",
   }
 });
 
-test("workers: settings that cannot work with several workers are rejected", async () => {
+test("processes: settings that cannot work with several processes are rejected", async () => {
   for (const [flags, problem] of [
     ["--redis 127.0.0.1:7401", /--listen and --redis both need port 7401/],
     ["--listen 127.0.0.1:0", /--listen needs 2 consecutive ports/],
     ["--kademlia", /cannot be combined with --kademlia/],
   ] as const) {
-    const { code, stderr } = await gramme(["start", "--workers", "2", ...flags.split(" ")]);
+    const { code, stderr } = await gramme(["start", "--processes", "2", ...flags.split(" ")]);
     assert.equal(code, 2);
     assert.match(stderr, problem);
   }

@@ -12,8 +12,8 @@ import { createStrategy } from "./placement/create-strategy.ts";
 import { STRATEGIES, type StrategyName } from "./placement/strategies.ts";
 import { scaled } from "../../base/sweep-size.fixture.ts";
 
-function node(index: number, workers: number, zone = ""): NodeSpec {
-  return { id: nodeId(`n${index}`), address: `db${index}:7400`, weight: 1, zone, workers };
+function node(index: number, processes: number, zone = ""): NodeSpec {
+  return { id: nodeId(`n${index}`), address: `db${index}:7400`, weight: 1, zone, processes };
 }
 
 function valid(layout: Layout | { readonly problem: string }): Layout {
@@ -35,15 +35,15 @@ function assertDistinctNodes(ids: readonly string[]): void {
   assert.equal(new Set(ids.map(nodeOf)).size, ids.length, ids.join());
 }
 
-test("workers: no node is counted twice as a replica, fallback or voter, also during a change", () => {
+test("processes: no node is counted twice as a replica, fallback or voter, also during a change", () => {
   const member = fc.tuple(fc.integer({ min: 1, max: 5 }), fc.constantFrom("", "a", "b"));
   const property = fc.property(
     fc.array(member, { minLength: 2, maxLength: 7 }),
     fc.integer({ min: 1, max: 5 }),
     fc.constantFrom(...STRATEGIES),
     (members, replicas, strategy) => {
-      const nodes = members.map(([workers, zone], index) => node(index, workers, zone));
-      const single = nodes.map((each) => ({ ...each, workers: 1 }));
+      const nodes = members.map(([processes, zone], index) => node(index, processes, zone));
+      const single = nodes.map((each) => ({ ...each, processes: 1 }));
       // The last node replaces the first.
       const [layouts, expected] = [nodes, single].map((all) => {
         const first = plan(all.slice(0, -1), replicas, 32, strategy);
@@ -57,7 +57,7 @@ test("workers: no node is counted twice as a replica, fallback or voter, also du
           const owners = layout.owners(partition);
           const candidates = [...owners, ...new Fallbacks().of(layout, partition)];
           assertDistinctNodes(candidates);
-          assert.equal(candidates.length, layout.workers.size);
+          assert.equal(candidates.length, layout.processCounts.size);
           assertDistinctNodes([...new Set([...owners, ...layout.nextOwners(partition)])]);
         }
       }
@@ -66,37 +66,40 @@ test("workers: no node is counted twice as a replica, fallback or voter, also du
   fc.assert(property, { numRuns: scaled(60) });
 });
 
-test("workers: the partitions of a node are spread evenly over its workers", () => {
-  for (const [count, workers, partitions, limit] of [
+test("processes: the partitions of a node are spread evenly over its processes", () => {
+  for (const [count, processes, partitions, limit] of [
     [1, 2, 256, 1.01],
     [3, 4, 256, 1.04],
     [3, 16, 256, 1.13],
     [10, 8, 4_096, 1.3],
   ] as const) {
-    const nodes = Array.from({ length: count }, (_, index) => node(index, workers));
+    const nodes = Array.from({ length: count }, (_, index) => node(index, processes));
     const { maxOverMean } = balanceOf(plan(nodes, 3, partitions));
-    assert.ok(maxOverMean <= limit, `${count} nodes of ${workers} workers: ${maxOverMean}`);
+    assert.ok(maxOverMean <= limit, `${count} nodes of ${processes} processes: ${maxOverMean}`);
   }
 });
 
-test("workers: a layout with two replicas on one node is invalid", () => {
+test("processes: a layout with two replicas on one node is invalid", () => {
   const { data } = plan([node(0, 2), node(1, 2)], 2);
   const ownerIndexes = data.ownerIndexes.map((_, entry) => entry % 2);
-  assert.match(JSON.stringify(layoutFrom({ ...data, ownerIndexes })), /another worker of its node/);
+  assert.match(
+    JSON.stringify(layoutFrom({ ...data, ownerIndexes })),
+    /another process of its node/,
+  );
 });
 
-test("workers: a node keeps its number of workers, and is declared lost as a whole", () => {
+test("processes: a node keeps its number of processes, and is declared lost as a whole", () => {
   const layout = plan([node(0, 2), node(1, 2), node(2, 2), node(3, 1)], 3);
   const target = targetLayoutOf(layout);
   const others = target.nodes.slice(1);
   assert.equal(stepTowards(layout, target, []), layout);
   const resized = stepTowards(layout, { ...target, nodes: [node(0, 3), ...others] }, []);
-  assert.match(JSON.stringify(resized), /workers of n0 is fixed at 2/);
+  assert.match(JSON.stringify(resized), /processes of n0 is fixed at 2/);
   const { change } = valid(stepTowards(layout, { ...target, nodes: others }, [nodeId("n0")]));
-  assert.deepEqual(change!.lost, ["n0", "n0~w1"]);
+  assert.deepEqual(change!.lost, ["n0", "n0~p1"]);
 });
 
-test("workers: an id names the node, its membership and the worker", () => {
-  const id = "db-3~2~w11";
-  assert.deepEqual([nodeName(id), nodeOf(id), memberName(id)], ["db-3", "db-3~2", "db-3~w11"]);
+test("processes: an id names the node, its membership and the process", () => {
+  const id = "db-3~2~p11";
+  assert.deepEqual([nodeName(id), nodeOf(id), memberName(id)], ["db-3", "db-3~2", "db-3~p11"]);
 });

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type Contender, CONTENDERS, type EmbeddedStore } from "./contenders.ts";
 import { fill, OPERATIONS } from "./operations.ts";
 
-export interface WorkerOptions {
+export interface ChildOptions {
   readonly contender: Contender;
   readonly checkout: string;
   readonly dir: string;
@@ -28,7 +28,7 @@ export interface RoundResult {
   readonly rssBytes: number;
 }
 
-const { contender, checkout, dir, keys } = JSON.parse(process.argv[2]!) as WorkerOptions;
+const { contender, checkout, dir, keys } = JSON.parse(process.argv[2]!) as ChildOptions;
 const stores = { synced: await openStore(true), unsynced: await openStore(false), keys };
 await fill(stores);
 process.on("message", (round: Round) => void run(round).then((result) => process.send!(result)));

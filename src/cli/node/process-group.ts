@@ -1,46 +1,46 @@
-/** A worker's view of the other workers of its node, which it reaches through the supervisor. */
+/** A process's view of the other processes of its node, which it reaches through the supervisor. */
 import cluster from "node:cluster";
 import { EventEmitter, once } from "node:events";
-import type { WorkerPlace } from "../../server/lifecycle/start-node.ts";
-import { mergeWorkerMetrics } from "../../server/telemetry/worker-metrics.ts";
-import { STARTING, type WorkerMessage, type WorkerState } from "./worker-messages.ts";
+import type { ProcessPlace } from "../../server/lifecycle/start-node.ts";
+import { mergeProcessMetrics } from "../../server/telemetry/merge-metrics.ts";
+import { STARTING, type SupervisorMessage, type ProcessState } from "./supervisor-messages.ts";
 
 const REPORT_INTERVAL_MS = 100;
-/** A scrape omits a worker that has not responded in this time. */
+/** A scrape omits a process that has not responded in this time. */
 const SCRAPE_TIMEOUT_MS = 3_000;
 
-export class WorkerGroup implements WorkerPlace {
+export class ProcessGroup implements ProcessPlace {
   readonly index: number = cluster.worker!.id - 1;
   readonly count: number;
-  /** Resolves when worker 0 has called `leave`. */
+  /** Resolves when process 0 has called `leave`. */
   readonly leaving: Promise<unknown>;
   readonly #signaled: Promise<unknown>;
   readonly #stopped: Promise<unknown>;
   readonly #events = new EventEmitter().setMaxListeners(0);
-  #states: readonly WorkerState[];
+  #states: readonly ProcessState[];
   #own = STARTING;
   #lastScrapeId = 0;
   #reloads = 0;
   #readinessTimer: NodeJS.Timeout | undefined = undefined;
 
-  /** `metrics` returns the metrics of this worker, and `reload` reloads its settings. */
+  /** `metrics` returns the metrics of this process, and `reload` reloads its settings. */
   constructor(count: number, metrics: () => string, reload: () => void) {
     this.count = count;
-    this.#states = new Array<WorkerState>(count).fill(STARTING);
+    this.#states = new Array<ProcessState>(count).fill(STARTING);
     this.leaving = once(this.#events, "leave");
     this.#signaled = once(this.#events, "signal");
     this.#stopped = once(this.#events, "stop");
-    process.on("message", (message: WorkerMessage) => {
+    process.on("message", (message: SupervisorMessage) => {
       if (message.kind === "scrape") {
         send({ ...message, kind: "metrics", from: this.index, text: metrics() });
       } else if (message.kind === "metrics") {
         this.#events.emit(`metrics ${message.id}`, message.from, message.text);
       } else if (message.kind === "group") {
-        this.#states = message.workers;
+        this.#states = message.processes;
         this.#events.emit("group");
         if (message.reloads > this.#reloads) reload();
         this.#reloads = message.reloads;
-        if (message.workers[0]!.isLeaving) this.#events.emit("leave");
+        if (message.processes[0]!.isLeaving) this.#events.emit("leave");
         if (message.isSignaled) this.#events.emit("signal");
         if (message.isStopping) this.#events.emit("stop");
       }
@@ -51,7 +51,7 @@ export class WorkerGroup implements WorkerPlace {
 
   /**
    * Resolves when the supervisor stops the node. `signal` is this process's stop signal. After a
-   * signal to any process, the node first waits for `prepare` of the worker that has it.
+   * signal to any process, the node first waits for `prepare` of the process that has it.
    */
   async waitForStop(signal: Promise<void>, prepare?: () => Promise<void>): Promise<void> {
     void signal.then(() => send({ kind: "signaled" }));
@@ -59,23 +59,23 @@ export class WorkerGroup implements WorkerPlace {
     await this.#stopped;
   }
 
-  /** Makes all workers reload their settings. */
+  /** Makes all processes reload their settings. */
   requestReload(): void {
     send({ kind: "reload" });
   }
 
-  /** Makes all workers stop taking clients. */
+  /** Makes all processes stop taking clients. */
   leave(): void {
     this.#report({ isLeaving: true });
   }
 
   notReady(): readonly string[] {
     return this.#states.flatMap(({ reasons }, index) =>
-      index === this.index ? [] : reasons.map((reason) => `worker ${index}: ${reason}`),
+      index === this.index ? [] : reasons.map((reason) => `process ${index}: ${reason}`),
     );
   }
 
-  /** Keeps the other workers informed of the reasons that this one is not ready. */
+  /** Keeps the other processes informed of the reasons that this one is not ready. */
   shareReadiness(ownReasons: () => readonly string[]): void {
     clearInterval(this.#readinessTimer);
     this.#readinessTimer = setInterval(() => {
@@ -84,13 +84,13 @@ export class WorkerGroup implements WorkerPlace {
     }, REPORT_INTERVAL_MS).unref();
   }
 
-  /** Waits until the gateways of all workers have closed, because they forward to this worker. */
+  /** Waits until the gateways of all processes have closed, because they forward to this one. */
   async drain(): Promise<void> {
     this.#report({ isDrained: true });
     while (!this.#states.every(({ isDrained }) => isDrained)) await once(this.#events, "group");
   }
 
-  /** Returns the metrics of all workers. */
+  /** Returns the metrics of all processes. */
   async metrics(): Promise<string> {
     const id = ++this.#lastScrapeId;
     const texts = new Map<number, string>();
@@ -104,16 +104,16 @@ export class WorkerGroup implements WorkerPlace {
     });
     clearTimeout(timer);
     this.#events.removeAllListeners(`metrics ${id}`);
-    return mergeWorkerMetrics(texts);
+    return mergeProcessMetrics(texts);
   }
 
-  #report(change: Partial<WorkerState>): void {
+  #report(change: Partial<ProcessState>): void {
     this.#own = { ...this.#own, ...change };
     send({ kind: "state", ...this.#own });
   }
 }
 
-function send(message: WorkerMessage): void {
+function send(message: SupervisorMessage): void {
   // This fails only if the channel has closed, in which case the process is about to end.
   process.send!(message, () => {});
 }
