@@ -11,7 +11,7 @@ import type {
 } from "../../core/commit-log/admin.ts";
 
 /** One node in the `--json` output. */
-export interface CommitLogRecoveryDocument extends LogRecoveryReport {
+export interface RecoveryDocument extends LogRecoveryReport {
   readonly id: string;
   readonly address: string;
   readonly state: "up" | "down";
@@ -21,9 +21,9 @@ export interface CommitLogRecoveryDocument extends LogRecoveryReport {
 
 export class CommitLogRecoveryView {
   readonly layout: Layout;
-  readonly nodes: readonly CommitLogRecoveryDocument[];
+  readonly nodes: readonly RecoveryDocument[];
 
-  private constructor(layout: Layout, nodes: readonly CommitLogRecoveryDocument[]) {
+  private constructor(layout: Layout, nodes: readonly RecoveryDocument[]) {
     this.layout = layout;
     this.nodes = nodes;
   }
@@ -45,11 +45,11 @@ export class CommitLogRecoveryView {
     return new CommitLogRecoveryView(layout, nodes);
   }
 
-  get recovering(): readonly CommitLogRecoveryDocument[] {
+  get recovering(): readonly RecoveryDocument[] {
     return this.nodes.filter(({ partitions }) => partitions > 0);
   }
 
-  get down(): readonly CommitLogRecoveryDocument[] {
+  get down(): readonly RecoveryDocument[] {
     return this.nodes.filter(({ state }) => state === "down");
   }
 
@@ -76,7 +76,7 @@ export class CommitLogRecoveryView {
 /** A node counts as down if any of its processes is. */
 function combineProcesses(
   replies: readonly NodeReply<LogRecoveryReport>[],
-): Omit<CommitLogRecoveryDocument, "id" | "address"> {
+): Omit<RecoveryDocument, "id" | "address"> {
   const failed = replies.find(({ report }) => report === undefined);
   const reports = replies.flatMap(({ report }) => report ?? []);
   return {

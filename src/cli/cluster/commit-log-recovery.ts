@@ -1,7 +1,6 @@
 /**
- * `gramme commit-log-recovery`: shows which nodes are recovering the commit logs of linearizable
- * buckets after a disk loss, and forces recovery to finish when a majority of replicas has lost
- * them.
+ * `gramme commit-log-recovery`: shows which nodes are recovering their commit logs after a disk
+ * loss, and forces recovery to finish when a majority of replicas has lost them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
@@ -19,10 +18,7 @@ import {
   formatTable,
 } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
-import {
-  CommitLogRecoveryView,
-  type CommitLogRecoveryDocument,
-} from "./commit-log-recovery-view.ts";
+import { CommitLogRecoveryView, type RecoveryDocument } from "./commit-log-recovery-view.ts";
 
 interface ForceFlags extends AdminFlags {
   readonly yes?: true;
@@ -103,7 +99,7 @@ function printRecovery(view: CommitLogRecoveryView): void {
   for (const { id, reason } of view.down) printStderr(`${id} is unreachable: ${reason}`);
 }
 
-function tableRow({ id, partitions, forced, waits }: CommitLogRecoveryDocument): readonly string[] {
+function tableRow({ id, partitions, forced, waits }: RecoveryDocument): readonly string[] {
   return [id, String(partitions), String(forced), waits.map(formatWait).join(", ") || "-"];
 }
 

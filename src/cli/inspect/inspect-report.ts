@@ -66,19 +66,9 @@ function printLogEngine(log: LogEngineDocument): void {
   });
   print(`log        store ${log.store}; ${manifests.join(", ")}`);
   print("");
-  const head = [
-    "SEGMENT",
-    "STATE",
-    "BYTES",
-    "LIVE",
-    "RECORDS",
-    "KEYS",
-    "DAMAGED",
-    "FIRST",
-    "INDEXED",
-  ];
-  const right = ["SEGMENT", "BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST"];
-  print(formatTable({ head, right, rows: log.segments.map(tableRow) }));
+  const counts = ["BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST"];
+  const head = ["SEGMENT", "STATE", ...counts, "INDEXED"];
+  print(formatTable({ head, right: ["SEGMENT", ...counts], rows: log.segments.map(tableRow) }));
   print("");
   const { keys, keyAndRowBytes, segments, bytes, liveShare } = log.totals;
   print(`totals     ${formatCount(keys, "key")}, ${formatBytes(keyAndRowBytes)} of keys and rows`);

@@ -8,10 +8,7 @@ import { join, resolve } from "node:path";
 import { IDENTITY_FILES, type StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import { type Disk, type FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
 import type { EngineKind } from "../../core/storage/engine.ts";
-import {
-  type LogEngineOptions,
-  DEFAULT_LOG_ENGINE_SIZES,
-} from "../../core/storage/log-engine/options.ts";
+import { type LogEngineOptions, LOG_ENGINE_SIZES } from "../../core/storage/log-engine/options.ts";
 import { type RecoveredSegments, recoverSegments } from "../../core/storage/log-engine/recovery.ts";
 import { MANIFEST_FILES } from "../../core/storage/log-engine/manifest-file.ts";
 import { decodeManifest } from "../../core/storage/log-engine/manifest.ts";
@@ -139,7 +136,7 @@ export async function withSegments<Result>(
 export async function recover(path: string, disk: Disk): Promise<RecoveredSegments> {
   const seed = randomBytes(8);
   const options: LogEngineOptions = {
-    ...DEFAULT_LOG_ENGINE_SIZES,
+    ...LOG_ENGINE_SIZES,
     sync: "always",
     hashSecret: { high: seed.readInt32BE(0), low: seed.readInt32BE(4) },
     newStoreId: new Uint8Array(STORE_ID_BYTES),

@@ -177,9 +177,7 @@ export class JournalAppender {
 
   #commit(journals: readonly Journal[], isStored: boolean): void {
     for (const journal of journals) journal.commit(isStored);
-    for (const journal of journals) {
-      if (journal.hasEmptyTail) this.#store.trim(journal, journal.last);
-    }
+    for (const each of journals) if (each.hasEmptyTail) this.#store.trim(each, each.last);
   }
 
   #isLinearizable(key: Key): boolean {

@@ -9,10 +9,7 @@ import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import type { DiskError } from "../../core/storage/disk.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
 import { LogEngine } from "../../core/storage/log-engine/log-engine.ts";
-import {
-  type LogEngineOptions,
-  DEFAULT_LOG_ENGINE_SIZES,
-} from "../../core/storage/log-engine/options.ts";
+import { type LogEngineOptions, LOG_ENGINE_SIZES } from "../../core/storage/log-engine/options.ts";
 import {
   type RecoveryFindings,
   type RecoveredSegments,
@@ -184,7 +181,7 @@ function logOptions({
 }: StorageSettings): LogEngineOptions {
   const random = randomBytes(16);
   return {
-    ...DEFAULT_LOG_ENGINE_SIZES,
+    ...LOG_ENGINE_SIZES,
     sync: sync === "always" ? "always" : "later",
     segmentBytes,
     reserveBytes,

@@ -985,7 +985,7 @@ function hostStorage(
 ): SimulatedStorage {
   return deps.storage === "model"
     ? modelStorage(deps, process, bootId)
-    : logStorage(deps, process, deps.nodes[deps.index]!);
+    : logEngineStorage(deps, process, deps.nodes[deps.index]!);
 }
 
 function modelStorage(
@@ -1006,7 +1006,7 @@ function modelStorage(
   return new ModelStorage({ random, disk, leaseBlock, deadEntriesMin, queue, events });
 }
 
-function logStorage(
+function logEngineStorage(
   deps: SimulatedHostDeps,
   process: LogEngineProcess,
   nodeId: NodeId,

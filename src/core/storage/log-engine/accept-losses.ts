@@ -9,13 +9,11 @@
  * regions, so a later recovery does not detect the loss again. After a crash before the manifest is
  * saved, the loss is still recorded.
  */
+import { complete } from "../../base/steps.ts";
 import type { AppendResult, Disk } from "../disk.ts";
-import type { DiskTask } from "./disk-task.ts";
-import { runTask } from "./disk-task.ts";
-import { collectSegmentIndex, storeSegmentIndex } from "./segment-index-job.ts";
-import type { KeyIndex } from "./key-index.ts";
+import { type DiskTask, runTask } from "./disk-task.ts";
+import { collectEntries, storeSegmentIndex } from "./segment-index-job.ts";
 import type { RecoveredSegments } from "./recovery.ts";
-import type { Segment } from "./segment.ts";
 
 /** The log must not be in use by an engine. */
 export function acceptLosses(
@@ -26,30 +24,16 @@ export function acceptLosses(
   runTask(accept(disk, log), onDone);
 }
 
-function* accept(
-  disk: Disk,
-  { segments, index, manifest }: RecoveredSegments,
-): DiskTask<AppendResult> {
+function* accept(disk: Disk, log: RecoveredSegments): DiskTask<AppendResult> {
+  const { segments, index, manifest } = log;
   for (const segment of segments) {
     if (segment.isIndexed || !segments.isBeforeLoss(segment.number, 0)) continue;
-    const stored = yield* storeSegmentIndex(
-      disk,
-      segment,
-      collectSegmentIndexSync(disk, segment, index),
-    );
+    // No requests are waiting, so this need not pause. Unlike `segmentIndexJob`, it need not wait
+    // for a sync either, because all recovered records are durable.
+    const { bytes } = complete(collectEntries(disk, segment, index));
+    const stored = yield* storeSegmentIndex(disk, segment, bytes);
     if (stored !== "done") return stored;
   }
   segments.acceptLoss();
   return yield (done) => manifest.save(done);
-}
-
-/**
- * Runs without pausing, because no requests are waiting. Unlike `segmentIndexJob`, it need not wait
- * for a sync, because all recovered records are durable.
- */
-function collectSegmentIndexSync(disk: Disk, segment: Segment, index: KeyIndex): Uint8Array {
-  const collecting = collectSegmentIndex(disk, segment, index);
-  let step = collecting.next();
-  while (step.done !== true) step = collecting.next();
-  return step.value.bytes;
 }

@@ -20,7 +20,7 @@ import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { summaryOf } from "../row-index.ts";
 import { runTask } from "./disk-task.ts";
-import { collectSegmentIndex, storeSegmentIndex } from "./segment-index-job.ts";
+import { collectEntries, storeSegmentIndex } from "./segment-index-job.ts";
 import { DAMAGED_LENGTH } from "./key-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./record.ts";
 import { SegmentWriter } from "./segment-writer.ts";
@@ -211,7 +211,7 @@ for (const [store, writes] of Object.entries(STORES)) {
       writer.flush();
       disk.settle();
     }
-    const collecting = collectSegmentIndex(disk, segments.get(1), index);
+    const collecting = collectEntries(disk, segments.get(1), index);
     let step = collecting.next();
     while (step.done !== true) step = collecting.next();
     runTask(storeSegmentIndex(disk, segments.get(1), step.value.bytes), (result) =>

@@ -36,7 +36,7 @@ export interface LogEngineSizes extends ReserveSizes {
 
 const MIB: number = 1024 * 1024;
 
-export const DEFAULT_LOG_ENGINE_SIZES: LogEngineSizes = {
+export const LOG_ENGINE_SIZES: LogEngineSizes = {
   segmentBytes: 32 * MIB,
   reserveBytes: 64 * MIB,
   reserveBytesMin: MIB,

@@ -39,15 +39,9 @@ export interface CollectedIndex {
   readonly isUnreadable: boolean;
 }
 
-export function* segmentIndexJob(
-  segment: Segment,
-  { disk, segments, index, writer }: SegmentIndexDeps,
-): EngineJob {
-  const { bytes, hasCorruptRegion, isUnreadable } = yield* collectSegmentIndex(
-    disk,
-    segment,
-    index,
-  );
+export function* segmentIndexJob(segment: Segment, deps: SegmentIndexDeps): EngineJob {
+  const { disk, segments, index, writer } = deps;
+  const { bytes, hasCorruptRegion, isUnreadable } = yield* collectEntries(disk, segment, index);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";
   if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
@@ -56,7 +50,7 @@ export function* segmentIndexJob(
 }
 
 /** Builds the contents of the segment index in slices. */
-export function* collectSegmentIndex(
+export function* collectEntries(
   disk: Disk,
   segment: Segment,
   index: KeyIndex,
