@@ -7,7 +7,7 @@ import {
   DamagedStoreError,
 } from "../../server/disk/convert-store.ts";
 import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
-import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
+import { ENGINE_KINDS } from "../../server/disk/resolved-storage.ts";
 import { readProcessMarker, processDirectory } from "../../server/disk/directory/process-marker.ts";
 import { Progress } from "../shared/progress.ts";
 import { withDirectory } from "../inspect/inspect-store.ts";

@@ -26,7 +26,7 @@ import {
 import { FileDisk } from "../../server/disk/file-disk.ts";
 import { BootMarker } from "../../server/disk/directory/boot-marker.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
-import { isEngineKind } from "../../server/disk/storage-settings.ts";
+import { isEngineKind } from "../../server/disk/resolved-storage.ts";
 
 export interface InspectedStore {
   readonly path: string;

@@ -1,5 +1,5 @@
 /** The text form of a tuple key in the CLI and over HTTP: `["ada",17,{"base64":"AP8="}]`. */
-import { partFromJson, type PartJson, partToJson } from "../../net/auth/tuple-part.ts";
+import { partFromJson, type PartJson, partToJson } from "../../net/auth/tuple-part-json.ts";
 import { GrammeError } from "./gramme-error.ts";
 import type { TupleKey } from "./user-key.ts";
 

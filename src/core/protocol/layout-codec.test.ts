@@ -14,7 +14,7 @@ import { MOVED, type MoveStage } from "../model/ring/changes/layout-change.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/node-id.ts";
 import { planLayout } from "../model/ring/placement/placement.ts";
-import { nextVoters } from "../model/ring/voters.ts";
+import { nextVoters } from "../model/ring/layout-voters.ts";
 import { readLayout, writeLayout } from "./layout-codec.ts";
 
 const NAMES = ["a", "b", "c", "d", "e", "f", "g", "h"];

@@ -21,7 +21,7 @@ const ballot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 /** Any ballot except `NO_BALLOT`. */
 const realBallot: WireField<Ballot> = where(ballot, ({ counter }) => counter > 0);
 
-/** An accepted value is never empty, because it is wrapped in an envelope. */
+/** An accepted value is never empty, because it is an encoded `RegisterContent`. */
 function hasValueIfAccepted({ accepted, value }: Omit<AcceptorState, "promise">): boolean {
   return (accepted.counter === 0) === (value.length === 0);
 }

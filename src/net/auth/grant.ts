@@ -24,7 +24,7 @@ import {
   tupleOf,
 } from "../../core/model/keys/tuple.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
-import { partFromJson, partToJson } from "./tuple-part.ts";
+import { partFromJson, partToJson } from "./tuple-part-json.ts";
 
 export const PERMISSIONS = ["read", "write", "monitor", "admin", "queue"] as const;
 export type Permission = (typeof PERMISSIONS)[number];

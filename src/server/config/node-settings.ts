@@ -33,7 +33,7 @@ import {
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { levelCount } from "../../core/model/buckets/level.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
-import type { StorageSettings } from "../disk/storage-settings.ts";
+import type { StorageSettings } from "../disk/resolved-storage.ts";
 import {
   advertisedAddress,
   MEMBER,

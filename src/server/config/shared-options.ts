@@ -1,6 +1,6 @@
 /** The options on which all opens of one data directory must agree. */
 import { DirectoryError } from "../disk/directory/directory-error.ts";
-import { engineKindOf, STORAGE_DEFAULTS } from "../disk/storage-settings.ts";
+import { engineKindOf, STORAGE_DEFAULTS } from "../disk/resolved-storage.ts";
 import { type NodeSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import { section, validate } from "./setting.ts";
 

@@ -8,7 +8,7 @@ import {
   STORAGE_DEFAULTS as DEFAULTS,
   type StorageSettings,
   SYNC_KINDS,
-} from "../disk/storage-settings.ts";
+} from "../disk/resolved-storage.ts";
 import { section, setting } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {

@@ -33,7 +33,7 @@ import { syncDirectory } from "./directory/ensure-directory.ts";
 import { type OfflineStore, withStore } from "./offline-store.ts";
 import { nextQuarantinePath, quarantineData } from "./directory/quarantine.ts";
 import { GAP, salvageRows } from "./salvage-rows.ts";
-import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./resolved-storage.ts";
 import { storedEngines } from "./stored-engines.ts";
 
 export interface ConvertOptions {

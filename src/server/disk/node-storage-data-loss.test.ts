@@ -7,7 +7,7 @@ import { keyOf } from "../../core/model/keys/key.ts";
 import type { BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./directory/data-directory.ts";
 import { NodeStorage } from "./node-storage.ts";
-import { STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS } from "./resolved-storage.ts";
 import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };

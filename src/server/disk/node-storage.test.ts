@@ -18,7 +18,7 @@ import { openDataDirectory } from "./directory/data-directory.ts";
 import { DirectoryError, DirectoryLockedError } from "./directory/directory-error.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { BootMarker } from "./directory/boot-marker.ts";
-import { STORAGE_DEFAULTS, type StorageSettings } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS, type StorageSettings } from "./resolved-storage.ts";
 import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };

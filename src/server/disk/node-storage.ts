@@ -64,7 +64,7 @@ import { verifyLayoutFile, layoutDigest } from "./directory/layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./directory/boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
-import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
+import { engineKindOf, type StorageSettings } from "./resolved-storage.ts";
 import { claimForProcesses } from "./directory/process-marker.ts";
 import type { LogEngineActivity } from "../../core/storage/log-engine/activity.ts";
 import type { DiskSpace } from "../../core/node/reports/status.ts";

@@ -9,7 +9,7 @@ import {
 } from "../../core/storage/engine.ts";
 import { DirectoryError } from "./directory/directory-error.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
-import { STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS } from "./resolved-storage.ts";
 
 const MIB = 1024 * 1024;
 const BATCH = { rows: 2_048, bytes: 4 * MIB };

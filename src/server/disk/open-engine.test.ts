@@ -3,7 +3,7 @@ import { readdirSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { openEngine } from "./open-engine.ts";
-import { STORAGE_DEFAULTS } from "./storage-settings.ts";
+import { STORAGE_DEFAULTS } from "./resolved-storage.ts";
 import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const RESERVE_BYTES = 1024 * 1024;

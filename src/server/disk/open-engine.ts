@@ -28,7 +28,7 @@ import { rocksDbEngine } from "./engines/rocksdb-engine.ts";
 import type { StorageEngine } from "./engines/storage-engine.ts";
 import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./directory/ensure-directory.ts";
-import type { StorageSettings } from "./storage-settings.ts";
+import type { StorageSettings } from "./resolved-storage.ts";
 import { ScrubSchedule } from "./scrub-schedule.ts";
 import { LogEngineRunner } from "./log-engine-runner.ts";
 import type { LogEngineActivity } from "../../core/storage/log-engine/activity.ts";
@@ -114,12 +114,12 @@ async function openOrdered(
   return {
     findings: lostCommits === 0 ? "" : `the database has lost its last ${lostCommits} commits`,
     isRolledBack: lostCommits > 0,
-    isEmpty: store.journal.mark.writes === 0 && store.journal.stats().keys === 0,
+    isEmpty: store.summary.mark.writes === 0 && store.summary.stats().keys === 0,
     get lastScrub(): ScrubResult | undefined {
       return schedule?.last;
     },
     get mark(): StoreMark {
-      return store.journal.mark;
+      return store.summary.mark;
     },
     start: (events, job = () => undefined) => {
       const engine = new OrderedEngine(store, events, rowCacheBytes);

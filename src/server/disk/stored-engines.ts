@@ -2,7 +2,7 @@
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { EngineKind } from "../../core/storage/engine.ts";
-import { isEngineKind } from "./storage-settings.ts";
+import { isEngineKind } from "./resolved-storage.ts";
 
 /** Ignores empty engine directories, which an engine leaves behind if it fails to open. */
 export function storedEngines(dataDir: string): readonly EngineKind[] {

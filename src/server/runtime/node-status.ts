@@ -7,7 +7,7 @@ import type { RepairCommand } from "../../core/repair/anti-entropy/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import type { Shortage } from "../../core/node/condition.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
-import { engineKindOf } from "../disk/storage-settings.ts";
+import { engineKindOf } from "../disk/resolved-storage.ts";
 import type { Host } from "./host.ts";
 import type {
   NodeStatus,

@@ -10,7 +10,7 @@ import { type BuiltInEngineKind, LOG_PARTITION } from "#src/core/storage/engine.
 import { connect, open, text } from "#src/index.ts";
 import type { Conversion } from "#src/server/disk/convert-store.ts";
 import { NodeStorage } from "#src/server/disk/node-storage.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { at, freeBasePort } from "../../support/ports.ts";

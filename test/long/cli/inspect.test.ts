@@ -14,7 +14,7 @@ import { openDataDirectory } from "#src/server/disk/directory/data-directory.ts"
 import type { StoreMark } from "#src/core/storage/store-mark.ts";
 import { FileDisk } from "#src/server/disk/file-disk.ts";
 import { NodeStorage } from "#src/server/disk/node-storage.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import { gramme } from "../../support/clusters/cli.ts";
 
 const OPTIONS: LogEngineOptions = {

@@ -3,7 +3,7 @@
  */
 import type { SyncKind } from "#src/core/storage/engine.ts";
 import { openEngine } from "#src/server/disk/open-engine.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import type { Opened, OpenEngine } from "#src/conformance/engine-on-disk.ts";
 
 /** Small sizes, so that a test covers many segments, segment indexes and compactions. */

@@ -9,7 +9,7 @@ import { temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { DAMAGED, type Engine } from "#src/core/storage/engine.ts";
 import { type OpenedEngine, openEngine } from "#src/server/disk/open-engine.ts";
-import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
+import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import { corruptText, noise } from "../../support/faults/corrupt-files.ts";
 import { enginePackage } from "../../support/programs.ts";
 import { rocksDb } from "./libraries.ts";

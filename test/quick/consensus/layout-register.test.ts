@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VoteRecovery } from "#src/core/cluster/rebalance/vote-recovery.ts";
 import { decodeLayoutRow } from "#src/core/cluster/rebalance/persisted-layout.ts";
-import { decodeEnvelope, encodeEnvelope } from "#src/core/cluster/register/envelope.ts";
+import { decodeContent, encodeContent } from "#src/core/cluster/register/content.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId } from "#src/core/model/node-id.ts";
 import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
@@ -253,7 +253,7 @@ test("rule P9: a proposer that has adopted an epoch proposes no other layout for
 test("rule P9: a proposal does not replace a layout that it cannot read", () => {
   const cluster = votingCluster("abc");
   const ballot = { counter: 1, proposer: 0 };
-  const value = encodeEnvelope({ value: Uint8Array.of(99), operations: [], evictedCounter: 0 });
+  const value = encodeContent({ value: Uint8Array.of(99), operations: [], evictedCounter: 0 });
   const message = { kind: "accept", id: 1, epoch: 1, ballot, value } as const;
   cluster.deliver([{ from: nodeId("c"), to: nodeId("b"), message }]);
   assert.equal(attempt(cluster, "ab", labelled(cluster.first, "x")), "other first@1");
@@ -472,7 +472,7 @@ test("rule P14: a recovering voter needs copies from a majority, and takes the l
   cluster.pass("a", "c");
   const { message } = cluster.take("c", "a")[0]!;
   assert.ok(message.kind === "promised");
-  assert.equal(labelOf(decodeLayoutRow(decodeEnvelope(message.value)!.value!)!), "x@4");
+  assert.equal(labelOf(decodeLayoutRow(decodeContent(message.value)!.value!)!), "x@4");
 });
 
 test("rule P14: a recovering voter takes the highest promise", () => {

@@ -7,7 +7,7 @@ import { Acceptor } from "#src/core/cluster/register/acceptor.ts";
 import { JointQuorum } from "#src/core/cluster/register/joint-quorum.ts";
 import { Proposal } from "#src/core/cluster/register/proposal.ts";
 import { PromiseSet } from "#src/core/cluster/register/promise-set.ts";
-import type { RegisterEnvelope } from "#src/core/cluster/register/envelope.ts";
+import type { RegisterContent } from "#src/core/cluster/register/content.ts";
 import type { Undo } from "../../support/simulator/bugs/patch.ts";
 import { patchGetter, patchMethod, undoAll } from "../../support/simulator/bugs/patch.ts";
 import { AcceptorProcess } from "./acceptor-process.ts";
@@ -143,8 +143,8 @@ function oneSetOfTwo(): Undo {
 }
 
 function historyIgnored(): Undo {
-  const original = Object.getOwnPropertyDescriptor(PromiseSet.prototype, "envelope")!;
-  return patchGetter(PromiseSet.prototype, "envelope", function () {
-    return { ...(original.get!.call(this) as RegisterEnvelope), operations: [] };
+  const original = Object.getOwnPropertyDescriptor(PromiseSet.prototype, "content")!;
+  return patchGetter(PromiseSet.prototype, "content", function () {
+    return { ...(original.get!.call(this) as RegisterContent), operations: [] };
   });
 }

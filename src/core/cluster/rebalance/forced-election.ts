@@ -14,7 +14,7 @@ import { allVoters } from "../register/joint-quorum.ts";
 import type { AcceptorSet } from "../register/round.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/node-id.ts";
-import { selectVoters } from "../../model/ring/voters.ts";
+import { selectVoters } from "../../model/ring/layout-voters.ts";
 import type { OnAgreement } from "./layout-agreement.ts";
 
 export interface ForcedElectionDeps {

@@ -9,7 +9,7 @@ import type { Instant } from "../../base/instant.ts";
 import { withVoters } from "../../model/ring/changes/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/node-id.ts";
-import { nextVoters } from "../../model/ring/voters.ts";
+import { nextVoters } from "../../model/ring/layout-voters.ts";
 import { BucketMoveLeader, type BucketMoveLeaderDeps } from "./bucket-moves/bucket-move-leader.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement } from "./layout-agreement.ts";

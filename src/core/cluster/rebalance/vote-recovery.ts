@@ -18,7 +18,7 @@ import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import { NO_VOTE } from "../register/acceptor.ts";
 import type { AcceptorState } from "../register/acceptor-state.ts";
-import { decodeEnvelope } from "../register/envelope.ts";
+import { decodeContent } from "../register/content.ts";
 import { allVoters } from "../register/joint-quorum.ts";
 import { copiesNeeded, joinCopies } from "../register/rejoin.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -158,7 +158,7 @@ export class VoteRecovery {
 
 /** Returns the encoded layout that the acceptor has accepted. */
 export function acceptedRow(vote: AcceptorState | undefined): Uint8Array | undefined {
-  return vote && decodeEnvelope(vote.value)?.value;
+  return vote && decodeContent(vote.value)?.value;
 }
 
 /** Returns the epoch of the latest election in the accepted layout, or 0 if there is no layout. */

@@ -1,9 +1,9 @@
 /**
  * An acceptor's promise and accepted value for the register, and their encoding as a storage row.
  *
- *     │ version 1 │ promise ballot │ accepted ballot │ envelope … │
+ *     │ version 1 │ promise ballot │ accepted ballot │ content … │
  *
- * The envelope is absent until a value is accepted.  An unreadable row is not the same as an absent
+ * The content is absent until a value is accepted.  An unreadable row is not the same as an absent
  * one: the acceptor must not vote (see `rejoin.ts`).
  */
 import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -16,7 +16,7 @@ const HEADER_BYTES = 32;
 export interface AcceptorState {
   readonly promise: Ballot;
   readonly accepted: Ballot;
-  /** An encoded envelope, or empty if nothing has been accepted. */
+  /** The encoded content, or empty if nothing has been accepted. */
   readonly value: Uint8Array;
 }
 

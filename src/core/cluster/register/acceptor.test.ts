@@ -5,12 +5,12 @@ import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Accept, Prepare, PaxosResponse } from "./messages.ts";
 import { Acceptor, NO_VOTE } from "./acceptor.ts";
-import { encodeEnvelope } from "./envelope.ts";
+import { encodeContent } from "./content.ts";
 import { copiesNeeded, joinCopies } from "./rejoin.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 
 const b = (counter: number, proposer = 1): Ballot => ({ counter, proposer });
-const value = encodeEnvelope({ value: Uint8Array.of(7), operations: [], evictedCounter: 0 });
+const value = encodeContent({ value: Uint8Array.of(7), operations: [], evictedCounter: 0 });
 
 const stateWith = (promise: Ballot, accepted: Ballot): AcceptorState => ({
   promise,

@@ -30,7 +30,7 @@ export interface Promised {
   readonly ballot: Ballot;
   /** The ballot of the accepted value, or `NO_BALLOT` if there is none. */
   readonly accepted: Ballot;
-  /** An encoded envelope, or empty. */
+  /** The encoded content, or empty. */
   readonly value: Uint8Array;
 }
 

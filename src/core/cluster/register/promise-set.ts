@@ -12,12 +12,12 @@ import type { Ballot } from "../../protocol/ballot.ts";
 import { isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { Promised } from "./messages.ts";
 import type { NodeId } from "../../model/node-id.ts";
-import type { RegisterEnvelope } from "./envelope.ts";
-import { decodeEnvelope } from "./envelope.ts";
+import type { RegisterContent } from "./content.ts";
+import { decodeContent } from "./content.ts";
 import type { VoterSets } from "./joint-quorum.ts";
 import { JointQuorum } from "./joint-quorum.ts";
 
-const EMPTY_ENVELOPE: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 0 };
+const EMPTY_CONTENT: RegisterContent = { value: undefined, operations: [], evictedCounter: 0 };
 
 export class PromiseSet {
   readonly #voters: VoterSets;
@@ -25,19 +25,19 @@ export class PromiseSet {
   readonly #acceptors: NodeId[] = [];
   readonly #accepted: Ballot[] = [];
   #highest: Ballot = NO_BALLOT;
-  #envelope: RegisterEnvelope = EMPTY_ENVELOPE;
+  #content: RegisterContent = EMPTY_CONTENT;
 
   constructor(voters: VoterSets) {
     this.#voters = voters;
   }
 
-  /** Returns false if the acceptor's envelope cannot be decoded. It keeps a view of `value`. */
+  /** Returns false if the acceptor's content cannot be decoded. It keeps a view of `value`. */
   add(from: NodeId, { accepted, value }: Promised): boolean {
     // Rule P7: if any value was chosen, the one with the highest ballot includes it.
     if (isHigherBallot(accepted, this.#highest)) {
-      const envelope = decodeEnvelope(value);
-      if (envelope === undefined) return false;
-      this.#envelope = envelope;
+      const content = decodeContent(value);
+      if (content === undefined) return false;
+      this.#content = content;
       this.#highest = accepted;
     }
     if (!this.#acceptors.includes(from)) this.#acceptors.push(from);
@@ -45,12 +45,12 @@ export class PromiseSet {
     return true;
   }
 
-  /** The envelope with the highest ballot. */
-  get envelope(): RegisterEnvelope {
-    return this.#envelope;
+  /** The content with the highest ballot. */
+  get content(): RegisterContent {
+    return this.#content;
   }
 
-  /** Whether a majority holds `envelope`. */
+  /** Whether a majority holds `content`. */
   get isChosen(): boolean {
     return this.#agreement().isMet;
   }

@@ -19,12 +19,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/node-id.ts";
 import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import {
-  type RegisterEnvelope,
-  applyOperation,
-  findOperation,
-  encodeEnvelope,
-} from "./envelope.ts";
+import { type RegisterContent, applyOperation, findOperation, encodeContent } from "./content.ts";
 import type { Accepted, Promised, VoteRejected } from "./messages.ts";
 import type { RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
@@ -162,14 +157,14 @@ export class Proposal {
 
   #onResponse(now: Instant): void {
     const { ballot, isMet, isImpossible, isComplete } = this.#round;
-    const { envelope } = this.#promises;
+    const { content } = this.#promises;
     if (isImpossible) return this.#onNoMajority(now);
     if (!isMet) return;
     if (this.#phase === "accepting") return this.#finish(this.#pending!);
     const isChosen = this.#promises.isChosen;
-    if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
+    if (this.#phase === "preparing") this.#decide(now, ballot, content, isChosen);
     // Rule P8: a value that only a minority holds may still be replaced.
-    else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
+    else if (isChosen) this.#finish({ kind: "kept", value: content.value });
     else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
     // The remaining acceptors may hold the value too, or may be down, so wait only briefly.
     else {
@@ -196,16 +191,15 @@ export class Proposal {
   }
 
   /**
-   * Applies the operation. A majority has promised `ballot`, and `envelope` is the latest that any
-   * of them accepted. `isChosen` means that a majority holds exactly this envelope.
+   * Applies the operation. A majority has promised `ballot`, and `content` is the latest that any
+   * of them accepted. `isChosen` means that a majority holds exactly this content.
    */
-  #decide(now: Instant, ballot: Ballot, envelope: RegisterEnvelope, isChosen: boolean): void {
+  #decide(now: Instant, ballot: Ballot, content: RegisterContent, isChosen: boolean): void {
     const { operation } = this.#deps;
-    const { value } = envelope;
+    const { value } = content;
     // Rule P20: another proposer may have completed an earlier attempt of this operation.
-    const isApplied =
-      operation !== undefined && findOperation(envelope, operation.id) !== undefined;
-    if (!isApplied && envelope.evictedCounter >= (this.#since ?? NEVER)) return this.#fail();
+    const isApplied = operation !== undefined && findOperation(content, operation.id) !== undefined;
+    if (!isApplied && content.evictedCounter >= (this.#since ?? NEVER)) return this.#fail();
     const isReadOnly = operation === undefined || isApplied;
     const changed = isReadOnly ? "keep" : operation.change(value);
     const kept = { kind: isApplied ? "changed" : "kept", value } as const;
@@ -220,19 +214,14 @@ export class Proposal {
       this.#acceptorSet = { ...this.#acceptorSet, mayBeUnused: false };
       return this.#prepare(now);
     }
-    if (changed === "keep") return this.#accept(now, ballot, envelope, kept);
+    if (changed === "keep") return this.#accept(now, ballot, content, kept);
     const { counter } = ballot;
     this.#since ??= counter;
-    const updated = applyOperation(envelope, { id: operation!.id, counter }, changed);
+    const updated = applyOperation(content, { id: operation!.id, counter }, changed);
     this.#accept(now, ballot, updated, { kind: "changed", value: changed });
   }
 
-  #accept(
-    now: Instant,
-    ballot: Ballot,
-    envelope: RegisterEnvelope,
-    outcome: RegisterOutcome,
-  ): void {
+  #accept(now: Instant, ballot: Ballot, content: RegisterContent, outcome: RegisterOutcome): void {
     assert(
       this.#phase === "preparing" && this.#round.isMet,
       "an accept needs a quorum of promises",
@@ -242,7 +231,7 @@ export class Proposal {
     const { epoch } = this.#acceptorSet;
     this.#pending = outcome;
     this.#startRound(now, "accepting", ballot);
-    const value = encodeEnvelope(envelope);
+    const value = encodeContent(content);
     this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, ballot, value });
     if (this.#round.isImpossible) this.#onNoMajority(now);
   }

@@ -4,9 +4,9 @@ import type { Ballot } from "../../protocol/ballot.ts";
 import { COUNTER_MAX, NO_BALLOT } from "../../protocol/ballot.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Random } from "../../base/random.ts";
-import type { RegisterEnvelope } from "./envelope.ts";
-import { applyOperation, decodeEnvelope, findOperation, encodeEnvelope } from "./envelope.ts";
-import { OPERATION_HISTORY_MAX } from "./envelope.ts";
+import type { RegisterContent } from "./content.ts";
+import { applyOperation, decodeContent, findOperation, encodeContent } from "./content.ts";
+import { OPERATION_HISTORY_MAX } from "./content.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 import { decodeAcceptorState, encodeAcceptorState } from "./acceptor-state.ts";
 import { INPUTS } from "../../wire/mutator.fixture.ts";
@@ -19,52 +19,52 @@ const operations = Array.from({ length: OPERATION_HISTORY_MAX }, (_, at) => ({
   counter: COUNTER_MAX - at,
 }));
 
-const envelopes: readonly RegisterEnvelope[] = [
+const contents: readonly RegisterContent[] = [
   { value: undefined, operations: [], evictedCounter: 0 },
   { value: EMPTY_BYTES, operations: [], evictedCounter: 300 },
   { value: Uint8Array.of(1, 2, 3), operations: [{ id: 1, counter: 9 }], evictedCounter: 8 },
   { value: undefined, operations, evictedCounter: COUNTER_MAX },
 ];
-const empty = encodeEnvelope(envelopes[0]!);
+const empty = encodeContent(contents[0]!);
 const votes: readonly AcceptorState[] = [
   { promise: ballot(1), accepted: NO_BALLOT, value: EMPTY_BYTES },
   { promise: ballot(5), accepted: ballot(5), value: empty },
-  { promise: ballot(300), accepted: ballot(5), value: encodeEnvelope(envelopes[2]!) },
+  { promise: ballot(300), accepted: ballot(5), value: encodeContent(contents[2]!) },
 ];
 
-test("envelope: round-trips, and a prefix decodes only if it is a valid envelope itself", () => {
-  for (const envelope of envelopes) {
-    const bytes = encodeEnvelope(envelope);
-    assert.deepEqual(decodeEnvelope(bytes), envelope);
+test("content: round-trips, and a prefix decodes only if it is valid itself", () => {
+  for (const content of contents) {
+    const bytes = encodeContent(content);
+    assert.deepEqual(decodeContent(bytes), content);
     for (let end = 0; end < bytes.length; end++) {
-      const part = decodeEnvelope(bytes.subarray(0, end));
-      if (part !== undefined) assert.deepEqual(encodeEnvelope(part), bytes.slice(0, end));
+      const part = decodeContent(bytes.subarray(0, end));
+      if (part !== undefined) assert.deepEqual(encodeContent(part), bytes.slice(0, end));
     }
   }
 });
 
-test("envelope: a counter or a history beyond its limit is malformed", () => {
-  const envelope = { value: undefined, operations: [], evictedCounter: 0 };
+test("content: a counter or a history beyond its limit is malformed", () => {
+  const content = { value: undefined, operations: [], evictedCounter: 0 };
   const counter = COUNTER_MAX + 1;
   for (const wrong of [{ evictedCounter: counter }, { operations: [{ id: 1, counter }] }]) {
-    assert.equal(decodeEnvelope(encodeEnvelope({ ...envelope, ...wrong })), undefined);
+    assert.equal(decodeContent(encodeContent({ ...content, ...wrong })), undefined);
   }
-  const full = encodeEnvelope({ ...envelope, operations });
-  const ninth = encodeEnvelope({ ...envelope, operations: [{ id: 1, counter: 1 }] }).subarray(4);
+  const full = encodeContent({ ...content, operations });
+  const ninth = encodeContent({ ...content, operations: [{ id: 1, counter: 1 }] }).subarray(4);
   const long = Uint8Array.of(...full.with(3, OPERATION_HISTORY_MAX + 1), ...ninth);
-  assert.equal(decodeEnvelope(long), undefined);
+  assert.equal(decodeContent(long), undefined);
 });
 
-test("envelope: keeps the last eight operations and the counter of the last evicted one", () => {
-  let envelope: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 3 };
+test("content: keeps the last eight operations and the counter of the last evicted one", () => {
+  let content: RegisterContent = { value: undefined, operations: [], evictedCounter: 3 };
   for (let at = 1; at <= 20; at++) {
-    envelope = applyOperation(envelope, { id: at, counter: 10 * at }, Uint8Array.of(at));
+    content = applyOperation(content, { id: at, counter: 10 * at }, Uint8Array.of(at));
     const first = Math.max(1, at - OPERATION_HISTORY_MAX + 1);
     for (let id = 1; id <= 21; id++) {
-      assert.equal(findOperation(envelope, id) !== undefined, id >= first && id <= at);
+      assert.equal(findOperation(content, id) !== undefined, id >= first && id <= at);
     }
-    assert.equal(envelope.evictedCounter, first === 1 ? 3 : 10 * (first - 1));
-    assert.deepEqual(envelope.value, Uint8Array.of(at));
+    assert.equal(content.evictedCounter, first === 1 ? 3 : 10 * (first - 1));
+    assert.deepEqual(content.value, Uint8Array.of(at));
   }
 });
 
@@ -77,7 +77,7 @@ test("acceptor state: round-trips, and a prefix decodes only if it is a valid st
       if (part !== undefined) assert.deepEqual(encodeAcceptorState(part), bytes.slice(0, end));
     }
   }
-  // With small counters, the row adds about twenty bytes to the envelope.
+  // With small counters, the row adds about twenty bytes to the content.
   assert.equal(encodeAcceptorState(votes[1]!).length, 19 + empty.length);
 });
 
@@ -94,9 +94,9 @@ test("acceptor state: impossible states are rejected as malformed", () => {
 
 /** Each function decodes the bytes and encodes the result again. */
 const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefined>> = {
-  envelope: (bytes) => {
-    const envelope = decodeEnvelope(bytes);
-    return envelope === undefined ? undefined : encodeEnvelope(envelope);
+  content: (bytes) => {
+    const content = decodeContent(bytes);
+    return content === undefined ? undefined : encodeContent(content);
   },
   vote: (bytes) => {
     const vote = decodeAcceptorState(bytes);
@@ -104,7 +104,7 @@ const CODECS: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array | undefi
   },
 };
 const ORIGINALS: Readonly<Record<string, readonly Uint8Array[]>> = {
-  envelope: envelopes.map(encodeEnvelope),
+  content: contents.map(encodeContent),
   vote: votes.map(encodeAcceptorState),
 };
 

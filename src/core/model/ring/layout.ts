@@ -49,7 +49,7 @@ import {
   regionsOf,
   type Replication,
 } from "./regions.ts";
-import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
+import { checkVoters, type LayoutVoters, selectVoters } from "./layout-voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
 import { countProcesses, processIndexFor } from "./processes.ts";
 

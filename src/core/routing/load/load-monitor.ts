@@ -4,7 +4,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { BackgroundScheduler, BackgroundShare } from "../../base/background-scheduler.ts";
-import { Backlog } from "./backlog.ts";
+import { MessageAge } from "./message-age.ts";
 import { type DiskHealthDeps, type DiskReport, DiskHealth } from "./disk-health.ts";
 import { type ForegroundLoad, LoadPressure } from "./load-pressure.ts";
 
@@ -25,7 +25,7 @@ export class LoadMonitor {
   readonly disk: DiskHealth;
   readonly #foreground: ForegroundLoad;
   readonly #background: BackgroundScheduler;
-  readonly #backlog: Backlog = new Backlog();
+  readonly #messageAge: MessageAge = new MessageAge();
 
   constructor(foreground: ForegroundLoad, background: BackgroundScheduler, disk: DiskHealthDeps) {
     this.disk = new DiskHealth(disk);
@@ -37,12 +37,12 @@ export class LoadMonitor {
   /** Records that the event loop handled a deadline `lagMs` late. */
   onEventLoopLag(now: Instant, lagMs: number): void {
     this.pressure.onEventLoopLag(now, lagMs);
-    this.#backlog.onEventLoopLag(now, lagMs);
+    this.#messageAge.onEventLoopLag(now, lagMs);
   }
 
   /** Whether a message read now has expired, given the time that it had left when it was sent. */
   hasExpired(now: Instant, remainingMs: number): boolean {
-    return this.#backlog.hasExpired(now, remainingMs);
+    return this.#messageAge.hasExpired(now, remainingMs);
   }
 
   report(now: Instant): LoadReport {

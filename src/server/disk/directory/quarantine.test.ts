@@ -11,7 +11,7 @@ import { nodeId } from "../../../core/model/node-id.ts";
 import type { Engine, BuiltInEngineKind } from "../../../core/storage/engine.ts";
 import { quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { NodeStorage } from "../node-storage.ts";
-import { STORAGE_DEFAULTS } from "../storage-settings.ts";
+import { STORAGE_DEFAULTS } from "../resolved-storage.ts";
 import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };

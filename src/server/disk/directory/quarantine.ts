@@ -16,7 +16,7 @@ import { join } from "node:path";
 import type { EngineKind } from "../../../core/storage/engine.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { syncDirectory } from "./ensure-directory.ts";
-import { isEngineKind } from "../storage-settings.ts";
+import { isEngineKind } from "../resolved-storage.ts";
 
 const QUARANTINE_NAME = /^(.+)\.quarantine-([0-9]+)$/;
 

@@ -28,12 +28,12 @@ export class Compactor {
   }
 
   onCommitted(batch: CommitBatch, hasRejected: boolean): void {
-    const { database, journal, space } = this.#store;
+    const { database, summary, space } = this.#store;
     if (!database.canCompact) return;
     const wasFull = this.#wasFull;
     this.#wasFull = hasRejected || space.isFull;
     if (this.#wasFull && !wasFull) {
-      for (const partition of journal.allPartitions()) this.#partitions.add(partition);
+      for (const partition of summary.allPartitions()) this.#partitions.add(partition);
     }
     for (const [key, value] of batch) {
       if ((value !== REMOVED && !this.#wasFull) || key >= PARTITION_BOUNDS.to) continue;
@@ -49,7 +49,7 @@ export class Compactor {
     const removed = (this.#removedRows.get(partition) ?? 0) + 1;
     this.#removedRows.set(partition, removed);
     if (removed % REMOVED_ROWS_MIN !== 0) return false;
-    const totals = [...this.#store.journal.totals.of(partition).values()];
+    const totals = [...this.#store.summary.totals.of(partition).values()];
     return removed > totals.reduce((sum, { keys }) => sum + keys, 0);
   }
 

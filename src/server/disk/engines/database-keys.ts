@@ -4,7 +4,7 @@
  *     partition u16 │ 0 │ leaf u16 │ key       the digest of the key's record
  *     partition u16 │ 1 │ key                  the row
  *     240 │ second u32 │ partition u16 │ key   a row that is collectable from this second on
- *     241 │ commit u48                         see `summary-journal.ts`
+ *     241 │ commit u48                         see `store-summary.ts`
  *
  * All entries of a partition are adjacent, so a transfer fills one range of the database.
  */
@@ -12,15 +12,15 @@ import type { Key, KeyBounds } from "../../../core/model/keys/key.ts";
 import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
 
 const DUE = "\xf0";
-const JOURNAL = "\xf1";
+const SUMMARY = "\xf1";
 const ROW_PREFIX_BYTES = 3;
 const LEAF_PREFIX_BYTES = 5;
 const DUE_PREFIX_BYTES = 7;
 
 /** The leaf entries and the rows of all partitions. */
 export const PARTITION_BOUNDS: KeyBounds = { from: "\0", to: DUE };
-export const DUE_BOUNDS: KeyBounds = { from: DUE, to: JOURNAL };
-export const JOURNAL_BOUNDS: KeyBounds = { from: JOURNAL, to: "\xf2" };
+export const DUE_BOUNDS: KeyBounds = { from: DUE, to: SUMMARY };
+export const SUMMARY_BOUNDS: KeyBounds = { from: SUMMARY, to: "\xf2" };
 
 /** The leaf entries and the rows of one partition. */
 export function partitionBounds(partition: number): KeyBounds {
@@ -45,8 +45,8 @@ export function dueKey(dueSecond: number, partition: number, key: Key): string {
   return DUE + encodeNumber(dueSecond, 4) + encodeNumber(partition, 2) + key;
 }
 
-export function journalKey(commit: number): string {
-  return JOURNAL + encodeNumber(commit, 6);
+export function summaryKey(commit: number): string {
+  return SUMMARY + encodeNumber(commit, 6);
 }
 
 export function commitOf(dbKey: string): number {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JOURNAL_BOUNDS } from "./database-keys.ts";
+import { SUMMARY_BOUNDS } from "./database-keys.ts";
 import type { CommitBatch } from "./database.ts";
 import { GroupCommitter } from "./group-committer.ts";
 import type { OrderedStore } from "./ordered-store.ts";
-import { SummaryJournal } from "./summary-journal.ts";
+import { StoreSummary } from "./store-summary.ts";
 
 interface Sent {
   readonly dbKeys: string[];
@@ -32,7 +32,7 @@ class Fixture {
       failed: (problem: string): void => void this.log.push(problem),
     };
     const space = { onCommitStarted: (): void => {}, onCommitEnded: (): void => {} };
-    const store = { database, journal: new SummaryJournal(), space, onCommitted: (): void => {} };
+    const store = { database, summary: new StoreSummary(), space, onCommitted: (): void => {} };
     this.committer = new GroupCommitter(store as unknown as OrderedStore, events);
   }
 
@@ -61,7 +61,7 @@ test("group commit: runs one commit at a time and batches the writes made meanwh
   await tick();
   assert.deepEqual(log, ["1 durable", "2 durable"]);
   assert.deepEqual(
-    sent.map(({ dbKeys }) => dbKeys.filter((dbKey) => dbKey < JOURNAL_BOUNDS.from)),
+    sent.map(({ dbKeys }) => dbKeys.filter((dbKey) => dbKey < SUMMARY_BOUNDS.from)),
     [
       ["place 1", "place 2"],
       ["place 3", "place 4"],

@@ -123,16 +123,16 @@ export class GroupCommitter {
 
   #commitPending(): void {
     if (this.#hasFailed || this.isHeld) return;
-    const { database, journal, space, onCommitted } = this.#store;
+    const { database, summary, space, onCommitted } = this.#store;
     const { entries, tokens, results } = this.#pending;
     this.#inFlight = this.#pending;
     this.#pending = new Batch();
     this.#isFlushPending = false;
     this.#isCommitting = true;
-    space.storeBytes = journal.stats().bytes;
+    space.storeBytes = summary.stats().bytes;
     space.onCommitStarted();
-    if (entries.size > 0) journal.addTo(entries);
-    const { mark } = journal;
+    if (entries.size > 0) summary.addTo(entries);
+    const { mark } = summary;
     // A batch of only rejected writes has no entries, but must still complete asynchronously.
     const commit = entries.size > 0 ? database.commit(entries) : Promise.resolve();
     commit.then(

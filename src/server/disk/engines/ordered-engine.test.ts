@@ -11,7 +11,7 @@ import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
 import { encodeRow, rowDigest } from "../../../core/storage/row.ts";
 import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 import { MemoryDatabase } from "./database.fixture.ts";
-import { JOURNAL_BOUNDS, rowKey } from "./database-keys.ts";
+import { SUMMARY_BOUNDS, rowKey } from "./database-keys.ts";
 import { OrderedEngine } from "./ordered-engine.ts";
 import { openStore } from "./ordered-store.ts";
 
@@ -77,7 +77,7 @@ class Fixture {
   }
 
   hasReadRows(): boolean {
-    return this.database.readKeys.some((key) => key.includes("/") && key < JOURNAL_BOUNDS.from);
+    return this.database.readKeys.some((key) => key.includes("/") && key < SUMMARY_BOUNDS.from);
   }
 
   async #open(): Promise<void> {
@@ -177,11 +177,11 @@ for (const [name, harm] of [
   ["an earlier entry is missing", (database, keys) => database.stored.delete(keys.at(-2)!)],
   ["all entries are missing", (database, keys) => keys.map((key) => database.stored.delete(key))],
 ] satisfies [string, (database: MemoryDatabase, keys: string[]) => unknown][]) {
-  test(`ordered engine: rebuilds the journal from the rows if ${name}`, async (t) => {
+  test(`ordered engine: rebuilds the summary from the rows if ${name}`, async (t) => {
     const fixture = await Fixture.start(t);
     await fixture.churn(300);
     const expected = fixture.summary();
-    harm(fixture.database, fixture.database.keysIn(JOURNAL_BOUNDS));
+    harm(fixture.database, fixture.database.keysIn(SUMMARY_BOUNDS));
     await fixture.restart();
     assert.ok(fixture.hasReadRows());
     assert.deepEqual(fixture.summary(), expected);
@@ -189,30 +189,30 @@ for (const [name, harm] of [
     await fixture.write(KEY, rowOf(1, 1));
     const changed = fixture.summary();
     await fixture.restart();
-    assert.ok(!fixture.hasReadRows(), "one commit makes the journal complete again");
+    assert.ok(!fixture.hasReadRows(), "one commit makes the summary complete again");
     assert.deepEqual(fixture.summary(), changed);
-    const [oldest] = fixture.database.keysIn(JOURNAL_BOUNDS);
+    const [oldest] = fixture.database.keysIn(SUMMARY_BOUNDS);
     await fixture.churn(100);
     assert.ok(!fixture.database.stored.has(oldest!));
-    const { length } = fixture.database.keysIn(JOURNAL_BOUNDS);
-    assert.ok(length <= 20, `the journal has ${length} entries`);
+    const { length } = fixture.database.keysIn(SUMMARY_BOUNDS);
+    assert.ok(length <= 20, `the summary has ${length} entries`);
   });
 }
 
-test("ordered engine: the journal stays bounded, and a start reads no rows", async (t) => {
+test("ordered engine: the summary stays bounded, and a start reads no rows", async (t) => {
   const fixture = await Fixture.start(t);
   for (const commits of [2_000, 1, 1, 2, 3, 5, 8, 13, 500, ...Array<number>(40).fill(2)]) {
     await fixture.churn(commits);
-    const { length } = fixture.database.keysIn(JOURNAL_BOUNDS);
-    assert.ok(length <= 20, `the journal has ${length} entries after ${commits} more commits`);
-    const [expected, { mark }] = [fixture.summary(), fixture.engine.store.journal];
+    const { length } = fixture.database.keysIn(SUMMARY_BOUNDS);
+    assert.ok(length <= 20, `the summary has ${length} entries after ${commits} more commits`);
+    const [expected, { mark }] = [fixture.summary(), fixture.engine.store.summary];
     await fixture.restart();
     assert.ok(!fixture.hasReadRows());
-    assert.deepEqual([fixture.summary(), fixture.engine.store.journal.mark], [expected, mark]);
+    assert.deepEqual([fixture.summary(), fixture.engine.store.summary.mark], [expected, mark]);
   }
 });
 
-test("ordered engine: commits after one failed read of the journal are not hidden", async (t) => {
+test("ordered engine: commits after one failed read of the summary are not hidden", async (t) => {
   const fixture = await Fixture.start(t);
   await fixture.churn(50);
   fixture.database.onEntries = () => {

@@ -3,7 +3,7 @@
  * grow with the rows.
  *
  *     write  ─▶ the row, its leaf entry and its due entry ─▶ GroupCommitter ─▶ one atomic commit
- *            └▶ SummaryJournal: the Merkle tree and the totals ──────────────────┘
+ *            └▶ StoreSummary: the Merkle tree and the totals ────────────────────┘
  *     get    ─▶ RowCache ─▶ uncommitted writes ─▶ the database, with the checksum verified
  *     load   ─▶ the database, in the background ─▶ RowCache
  *
@@ -259,7 +259,7 @@ export class OrderedEngine implements Engine {
   }
 
   tree(partition: number): MerkleTree {
-    const tree = this.store.journal.tree(partition);
+    const tree = this.store.summary.tree(partition);
     const damaged = this.#damaged.get(partition);
     if (damaged === undefined) return tree;
     const marked = tree.copy();
@@ -313,7 +313,7 @@ export class OrderedEngine implements Engine {
   }
 
   keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
-    return this.store.journal.totals.of(partition);
+    return this.store.summary.totals.of(partition);
   }
 
   get isFull(): boolean {
@@ -325,7 +325,7 @@ export class OrderedEngine implements Engine {
   }
 
   stats(): EngineStats {
-    return this.store.journal.stats();
+    return this.store.summary.stats();
   }
 
   close(closed: () => void): void {
@@ -390,7 +390,7 @@ export class OrderedEngine implements Engine {
       : before !== undefined;
     const keys = Number(row !== undefined) - Number(existed);
     const bytes = keys * key.length + (row?.length ?? 0) - (lengthBefore ?? 0);
-    this.store.journal.addTotals(partition, key, keys, bytes);
+    this.store.summary.addTotals(partition, key, keys, bytes);
     const stored = row === undefined ? REMOVED : withChecksum(row, hash32OfString(key, partition));
     this.#committer.put(rowKey(partition, key), stored);
     this.#cache.onWrite(key);
@@ -410,7 +410,7 @@ export class OrderedEngine implements Engine {
     const digest = before === DAMAGED ? this.#listedDigest(entryKey) : before && old;
     if (row === undefined || digest?.high !== next.high || digest.low !== next.low) {
       this.#committer.put(entryKey, row === undefined ? REMOVED : encodeDigest(next));
-      this.store.journal.updateLeaf(partition, hash, digest ?? ABSENT_DIGEST, next);
+      this.store.summary.updateLeaf(partition, hash, digest ?? ABSENT_DIGEST, next);
     }
     if (old.dueSecond !== next.dueSecond) {
       if (willBeDue(old)) this.#committer.put(dueKey(old.dueSecond, partition, key), REMOVED);

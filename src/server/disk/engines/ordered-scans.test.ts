@@ -7,7 +7,7 @@ import type { BackgroundJob } from "../../../core/base/background-scheduler.ts";
 import { keyOf } from "../../../core/model/keys/key.ts";
 import { open } from "../../../index.ts";
 import { openEngine } from "../open-engine.ts";
-import { STORAGE_DEFAULTS } from "../storage-settings.ts";
+import { STORAGE_DEFAULTS } from "../resolved-storage.ts";
 import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 import { MemoryDatabase } from "./database.fixture.ts";
 import { leafKeyOf, PARTITION_BOUNDS, parseKey, rowKey } from "./database-keys.ts";

@@ -58,7 +58,7 @@ export class OrderedScrub implements Scrubbed {
 
   async #run(start: string): Promise<void> {
     await sleep(0, undefined, { ref: false });
-    for (const partition of this.#engine.store.journal.partitions()) {
+    for (const partition of this.#engine.store.summary.partitions()) {
       const rows = { from: rowKey(partition, ""), to: rowKey(partition, KEYS_END) };
       const leaves = { from: leafKey(partition, 0), to: leafKey(partition, LEAVES) };
       const [first, second] = this.#engine.mayHideRows(partition) ? [leaves, rows] : [rows, leaves];

@@ -20,7 +20,7 @@ import { DiskSpaceGuard } from "./disk-space-guard.ts";
 import { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, verifyChecksum, withChecksum } from "./row-checksum.ts";
 import type { EngineDatabase, StorageEngine } from "./storage-engine.ts";
-import { SummaryJournal } from "./summary-journal.ts";
+import { StoreSummary } from "./store-summary.ts";
 
 export interface StoreOptions {
   /** Whether a completed commit is durable. */
@@ -32,7 +32,7 @@ export interface StoreOptions {
 
 export interface OrderedStore {
   readonly database: Database;
-  readonly journal: SummaryJournal;
+  readonly summary: StoreSummary;
   readonly space: DiskSpaceGuard;
   /** The number of durable commits that the database has dropped. */
   readonly lostCommits: number;
@@ -64,17 +64,17 @@ export async function openStore(
   try {
     database.checkMethods();
     await directory.syncWithParent();
-    const { journal, isComplete } = SummaryJournal.load(database);
-    if (!isComplete) summarizeRows(database, journal);
+    const { summary, isComplete } = StoreSummary.load(database);
+    if (!isComplete) summarizeRows(database, summary);
     // Such rows would survive a quarantine, and could bring deleted keys back.
-    if (isNew && journal.stats().keys > 0) throw new Error("it stores rows outside its directory");
+    if (isNew && summary.stats().keys > 0) throw new Error("it stores rows outside its directory");
     const space = new DiskSpaceGuard(
       { ...spaceOptions, freeBytes: () => spaceOptions.freeBytes() - database.unflushedBytes },
-      journal.stats().bytes,
+      summary.stats().bytes,
     );
-    const lostCommits = commits.countLost(journal.mark);
+    const lostCommits = commits.countLost(summary.mark);
     const onCommitted = isSynced ? (mark: StoreMark): void => commits.write(mark) : (): void => {};
-    return { database, journal, space, lostCommits, onCommitted };
+    return { database, summary, space, lostCommits, onCommitted };
   } catch (error) {
     await database.close().catch(() => {});
     throw error;
@@ -93,11 +93,11 @@ export function decodeDigest(bytes: Uint8Array): RecordDigest {
   return { high: reader.u32(), low: reader.u32() };
 }
 
-function summarizeRows(database: Database, journal: SummaryJournal): void {
+function summarizeRows(database: Database, summary: StoreSummary): void {
   for (const [dbKey, stored] of database.all(PARTITION_BOUNDS)) {
     const { partition, key, isRow } = parseKey(dbKey);
-    if (isRow) journal.addTotals(partition, key, 1, key.length + rowLength(stored));
-    else journal.tree(partition).update(keyHash(key), ABSENT_DIGEST, decodeDigest(stored));
+    if (isRow) summary.addTotals(partition, key, 1, key.length + rowLength(stored));
+    else summary.tree(partition).update(keyHash(key), ABSENT_DIGEST, decodeDigest(stored));
   }
 }
 

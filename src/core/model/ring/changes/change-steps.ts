@@ -17,7 +17,7 @@ import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "
 import type { LayoutNode } from "../layout.ts";
 import { Layout, LAYOUT_NODES_MAX, layoutFrom } from "../layout.ts";
 import type { NodeId } from "../../node-id.ts";
-import type { LayoutVoters } from "../voters.ts";
+import type { LayoutVoters } from "../layout-voters.ts";
 
 /** The members and owners that a change leads to. */
 export type PlannedLayout = Pick<Layout, "nodes" | "owners"> &

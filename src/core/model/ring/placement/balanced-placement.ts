@@ -11,7 +11,7 @@
  * leaves, only its partitions move.
  */
 import { Assignment } from "./assignment.ts";
-import { chooseCoordinators } from "../coordinators.ts";
+import { chooseCoordinators } from "./choose-coordinators.ts";
 import { fairShares } from "./fair-shares.ts";
 import type { PlacementRequest, PlacementStrategy } from "./placement.ts";
 import { balanceCounts } from "./balance-counts.ts";

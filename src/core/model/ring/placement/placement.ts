@@ -12,7 +12,7 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { Assignment } from "./assignment.ts";
-import { chooseCoordinators } from "../coordinators.ts";
+import { chooseCoordinators } from "./choose-coordinators.ts";
 import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "../layout.ts";
 import { type NodeId, memberIdOf, processIndexOf } from "../../node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "../node-layout.ts";

@@ -25,7 +25,7 @@ import {
   type AcceptorState,
   decodeAcceptorState,
 } from "#src/core/cluster/register/acceptor-state.ts";
-import { decodeEnvelope } from "#src/core/cluster/register/envelope.ts";
+import { decodeContent } from "#src/core/cluster/register/content.ts";
 import type { Accept, Accepted, Promised } from "#src/core/cluster/register/messages.ts";
 import { type ActorId, sameIdentity } from "#src/core/model/causality/actor.ts";
 import type { Key } from "#src/core/model/keys/key.ts";
@@ -180,7 +180,7 @@ class LayoutRegisterChecker extends BaseChecker {
   /** Records the value of a ballot, and checks that it agrees with what is already chosen. */
   #propose(node: NodeId, ballot: Ballot, value: Uint8Array): Round {
     const round = this.#round(ballot);
-    const row = decodeEnvelope(value)?.value?.slice() ?? new Uint8Array(0);
+    const row = decodeContent(value)?.value?.slice() ?? new Uint8Array(0);
     const name = formatBallot(ballot);
     if (round.row !== undefined) {
       if (!bytesEqual(round.row, row)) {

@@ -2,7 +2,7 @@
  * The summary of an ordered store: the Merkle tree and the keyspace totals of each partition, and
  * the store mark. It is kept in memory, and a start reads it instead of the rows.
  *
- * An entry per leaf or total would double the writes. Instead, each commit adds one journal entry
+ * An entry per leaf or total would double the writes. Instead, each commit adds one summary entry
  * with the values that it has changed. Commits also take turns in adding the complete summary of a
  * partition, about as many bytes as the changes. Once all partitions have had their turn, the
  * entries from before that pass are no longer needed, and later commits remove them.
@@ -23,7 +23,7 @@ import { type KeyspaceTotal, KeyspaceTotals } from "../../../core/storage/keyspa
 import { LEAVES } from "../../../core/storage/merkle-shape.ts";
 import { leafOf, MerkleTree } from "../../../core/storage/merkle-tree.ts";
 import { STORE_ID_BYTES, type StoreMark } from "../../../core/storage/store-mark.ts";
-import { commitOf, JOURNAL_BOUNDS, journalKey } from "./database-keys.ts";
+import { commitOf, SUMMARY_BOUNDS, summaryKey } from "./database-keys.ts";
 import { type Database, REMOVED } from "./database.ts";
 import { verifyChecksum, withChecksum } from "./row-checksum.ts";
 
@@ -33,7 +33,7 @@ const ENTRY_BYTES = 256;
 const REMOVALS_MAX = 64;
 const COMMITS_PER_MS_MAX = 32;
 
-export class SummaryJournal {
+export class StoreSummary {
   readonly totals: KeyspaceTotals<KeyspaceTotal> = new KeyspaceTotals((partition, name) => {
     return { partition, name, keys: 0, bytes: 0 };
   });
@@ -51,24 +51,24 @@ export class SummaryJournal {
   #firstStored = 1;
   /** The first commit of the current pass, and the partitions that have not had their turn. */
   #pass: { readonly first: number; readonly left: number[] } | undefined = undefined;
-  /** The bytes that may be spent on turns. It is infinite if the stored journal is unusable. */
+  /** The bytes that may be spent on turns. It is infinite if the stored summary is unusable. */
   #creditBytes = Infinity;
 
   /**
-   * Reads the journal of a database. If it is missing or damaged, the result has only the mark, as
+   * Reads the summary of a database. If it is missing or damaged, the result has only the mark, as
    * far as that is known, and the caller must add every row.
    */
-  static load(database: Database): { journal: SummaryJournal; isComplete: boolean } {
-    const journal = new SummaryJournal();
+  static load(database: Database): { summary: StoreSummary; isComplete: boolean } {
+    const summary = new StoreSummary();
     try {
-      if (journal.#load(database)) return { journal, isComplete: true };
+      if (summary.#load(database)) return { summary, isComplete: true };
     } catch {
       // An unreadable entry is like a damaged one.
     }
-    const empty = new SummaryJournal();
-    empty.mark = journal.mark;
-    empty.#firstStored = journal.#firstStored;
-    return { journal: empty, isComplete: false };
+    const empty = new StoreSummary();
+    empty.mark = summary.mark;
+    empty.#firstStored = summary.#firstStored;
+    return { summary: empty, isComplete: false };
   }
 
   stats(): EngineStats {
@@ -102,7 +102,7 @@ export class SummaryJournal {
     this.#changedLeaves.add(partition * LEAVES + leafOf(key));
   }
 
-  /** Adds the journal's changes to a commit. */
+  /** Adds the summary's changes to a commit. */
   addTo(batch: Map<string, Uint8Array>): void {
     const commit = this.mark.writes + 1;
     this.mark = { store: this.mark.store, writes: commit };
@@ -112,13 +112,13 @@ export class SummaryJournal {
     this.#creditBytes += ENTRY_BYTES + records.length;
     this.#writeTurns(commit);
     const end = Math.min(this.#firstNeeded, this.#firstStored + REMOVALS_MAX);
-    while (this.#firstStored < end) batch.set(journalKey(this.#firstStored++), REMOVED);
+    while (this.#firstStored < end) batch.set(summaryKey(this.#firstStored++), REMOVED);
     const entry = new ByteWriter(records.length + 32);
     entry.raw(this.mark.store);
     entry.varint(this.#firstNeeded);
     entry.varint(this.#firstStored);
     entry.raw(records.view());
-    batch.set(journalKey(commit), withChecksum(entry.view()));
+    batch.set(summaryKey(commit), withChecksum(entry.view()));
   }
 
   #addTotals(partition: number, key: string, keys: number, bytes: number): KeyspaceTotal {
@@ -187,13 +187,13 @@ export class SummaryJournal {
   #load(database: Database): boolean {
     // If the last entry is unreadable, the numbers of new commits must still be higher than its.
     this.#continueAfter(Date.now() * COMMITS_PER_MS_MAX);
-    const [last] = database.entries(JOURNAL_BOUNDS, true, 1);
+    const [last] = database.entries(SUMMARY_BOUNDS, true, 1);
     const writes = last === undefined ? 0 : commitOf(last[0]);
     this.#continueAfter(writes);
     if (last === undefined) return false;
     const header = readerOf(last[1]);
     if (header === undefined) {
-      this.#firstStored = commitOf(database.entries(JOURNAL_BOUNDS, false, 1)[0]![0]);
+      this.#firstStored = commitOf(database.entries(SUMMARY_BOUNDS, false, 1)[0]![0]);
       return false;
     }
     this.mark = { store: header.raw(STORE_ID_BYTES).slice(), writes };
@@ -204,7 +204,7 @@ export class SummaryJournal {
     // that restarts often would never end a pass.
     let passFirst = Infinity;
     const turns = new Set<number>();
-    for (const [key, value] of database.all({ ...JOURNAL_BOUNDS, from: journalKey(commit) })) {
+    for (const [key, value] of database.all({ ...SUMMARY_BOUNDS, from: summaryKey(commit) })) {
       const reader = readerOf(value);
       if (reader === undefined || commitOf(key) !== commit++) return false;
       reader.skip(STORE_ID_BYTES);

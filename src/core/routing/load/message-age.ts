@@ -7,7 +7,7 @@
  * A message carries the time that its request had left when it was sent. After a pause or a long
  * tick, a process finds all messages of that period in its sockets and cannot determine their age.
  * The expected age is half of the stall. A request that had less time left is dropped: its sender
- * has probably timed out, and running the whole backlog would make fresh requests late too. A
+ * has probably timed out, and running all those messages would make fresh requests late too. A
  * dropped write is equivalent to a lost message. The coordinator treats the replica as
  * unresponsive, and the replica is repaired later.
  */
@@ -17,13 +17,13 @@ import type { Instant } from "../../base/instant.ts";
 const STALL_MS_MIN = 100;
 const EXPECTED_WAIT_RATIO = 1 / 2;
 /**
- * The backlog is assumed to be read within this fraction of the stall, up to `DRAIN_MS_MAX`. Socket
+ * The queue is assumed to be read within this fraction of the stall, up to `DRAIN_MS_MAX`. Socket
  * buffers are bounded, so messages that arrive after that are new.
  */
 const DRAIN_RATIO = 1 / 10;
 const DRAIN_MS_MAX = 250;
 
-export class Backlog {
+export class MessageAge {
   #waitedMs = 0;
   #drainUntil: Instant = Number.NEGATIVE_INFINITY;
 

@@ -6,7 +6,7 @@
  *     operation   id u64 · counter
  *
  * A proposal repeats a round that was never confirmed, and must not apply its change twice. The
- * envelope therefore records the IDs of the last eight operations, newest first, each with the
+ * content therefore records the IDs of the last eight operations, newest first, each with the
  * counter of its ballot. `evictedCounter` is the highest counter among the operations dropped from
  * that history:
  *
@@ -14,7 +14,7 @@
  *     absent, first tried above `evictedCounter`    not applied; only a new attempt can apply it
  *     absent, first tried at or below it            the outcome stays unknown
  *
- * An envelope has no value until the first change.
+ * A register has no value until the first change.
  */
 import { assert } from "../../base/assert.ts";
 import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
@@ -30,35 +30,31 @@ export interface AppliedOperation {
   readonly counter: number;
 }
 
-export interface RegisterEnvelope {
+export interface RegisterContent {
   readonly value: Uint8Array | undefined;
   readonly operations: readonly AppliedOperation[];
   readonly evictedCounter: number;
 }
 
-/** Returns the envelope with the given value and the operation added to its history. */
+/** Returns the content with the given value and the operation added to its history. */
 export function applyOperation(
-  before: RegisterEnvelope,
+  before: RegisterContent,
   operation: AppliedOperation,
   value: Uint8Array,
-): RegisterEnvelope {
+): RegisterContent {
   const operations = [operation, ...before.operations];
   const dropped = operations.length > OPERATION_HISTORY_MAX ? operations.pop()!.counter : 0;
   return { value, operations, evictedCounter: Math.max(before.evictedCounter, dropped) };
 }
 
 export function findOperation(
-  { operations }: RegisterEnvelope,
+  { operations }: RegisterContent,
   id: number,
 ): AppliedOperation | undefined {
   return operations.find((operation) => operation.id === id);
 }
 
-export function encodeEnvelope({
-  value,
-  operations,
-  evictedCounter,
-}: RegisterEnvelope): Uint8Array {
+export function encodeContent({ value, operations, evictedCounter }: RegisterContent): Uint8Array {
   assert(
     operations.length <= OPERATION_HISTORY_MAX,
     "the history has too many operations: {}",
@@ -81,7 +77,7 @@ export function encodeEnvelope({
 }
 
 /** Returns undefined for malformed bytes. The value is a view of the input. */
-export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined {
+export function decodeContent(bytes: Uint8Array): RegisterContent | undefined {
   const reader = new ByteReader(bytes);
   const version = reader.u8();
   const hasValue = reader.u8();

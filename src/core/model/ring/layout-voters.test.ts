@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nodeId, type NodeId } from "../node-id.ts";
-import { nextVoters } from "./voters.ts";
+import { nextVoters } from "./layout-voters.ts";
 
 const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [
   NodeId,

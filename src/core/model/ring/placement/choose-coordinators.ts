@@ -1,6 +1,6 @@
 /** Balances the preferred coordinators, as the last step of placement. */
-import { type Assignment, lowestIn, PartitionSet } from "./placement/assignment.ts";
-import { balanceCounts, type PartitionMover } from "./placement/balance-counts.ts";
+import { type Assignment, lowestIn, PartitionSet } from "./assignment.ts";
+import { balanceCounts, type PartitionMover } from "./balance-counts.ts";
 
 /**
  * Chooses the preferred coordinator of each partition and moves it to the front of its owner list
