@@ -5,8 +5,7 @@
  *     { "error": { "code": "QUORUM_NOT_MET", "needed": 2, "got": 1, "retryable": true, … } }
  */
 import { BackupError } from "../../backup/storage/backup-error.ts";
-import type { ErrorCode } from "../../client/request/gramme-error.ts";
-import { GrammeError } from "../../client/request/gramme-error.ts";
+import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
 import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
 import { MissingPackageError } from "../../server/optional-package.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";

@@ -15,8 +15,7 @@
  * may hold millions of them. A walk visits them last.
  */
 import { PagedUint32Array } from "../base/paged-array.ts";
-import type { HashSecret } from "../base/hashes/half-siphash.ts";
-import { halfSipHash } from "../base/hashes/half-siphash.ts";
+import { type HashSecret, halfSipHash } from "../base/hashes/half-siphash.ts";
 import { isOrdered, type Key } from "../model/keys/key.ts";
 import type { ScanPosition } from "./engine.ts";
 import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";

@@ -12,8 +12,7 @@
  */
 import { decodeBinaryString } from "../base/bytes.ts";
 import { PagedUint32Array } from "../base/paged-array.ts";
-import type { Key } from "../model/keys/key.ts";
-import { boundAfter, isOrdered, prefixBounds } from "../model/keys/key.ts";
+import { type Key, boundAfter, isOrdered, prefixBounds } from "../model/keys/key.ts";
 import type { EngineStats } from "./engine.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { KEYS_END, OrderedKeys } from "./ordered-keys.ts";

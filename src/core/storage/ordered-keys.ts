@@ -5,8 +5,7 @@
  * keys are strings on the JavaScript heap.
  */
 import { BTree } from "../base/b-tree.ts";
-import type { Key } from "../model/keys/key.ts";
-import { boundAfter, isOrdered, prefixBounds } from "../model/keys/key.ts";
+import { type Key, boundAfter, isOrdered, prefixBounds } from "../model/keys/key.ts";
 import type { RangeReader, RowEntry, ScanPosition, ScanSlice } from "./engine.ts";
 import { DAMAGED } from "./engine.ts";
 

@@ -12,11 +12,10 @@ import type { Address } from "../../net/tcp/address.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { NodeEvent } from "../runtime/events.ts";
-import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { DISCARD_HANDLER, Handshake } from "../../net/tcp/handshake.ts";
 import { FrameSocket as Frames } from "../../net/tcp/frame-socket.ts";
 import { assert } from "../../core/base/assert.ts";
-import { encodeRejection } from "../../core/wire/rejection.ts";
+import { type ConnectionRejection, encodeRejection } from "../../core/wire/rejection.ts";
 import { emitHandshakeFailure } from "./peer.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 

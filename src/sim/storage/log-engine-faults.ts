@@ -4,8 +4,7 @@ import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/keys/key.ts";
 import type { Disk } from "../../core/storage/disk.ts";
 import type { DiskCopy } from "./disk/disk-directory.ts";
-import type { SimulatedDiskLatency } from "./disk/disk-latency.ts";
-import { FAST_LATENCY } from "./disk/disk-latency.ts";
+import { type SimulatedDiskLatency, FAST_LATENCY } from "./disk/disk-latency.ts";
 import type { SimulatedDisk } from "./disk/simulated-disk.ts";
 import type { Corruption, StorageFaults } from "./simulated-storage.ts";
 

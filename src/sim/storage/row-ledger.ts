@@ -9,8 +9,7 @@
 import { assert } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Key } from "../../core/model/keys/key.ts";
-import type { RowEntry, RowRead, RowWrite } from "../../core/storage/engine.ts";
-import { DAMAGED } from "../../core/storage/engine.ts";
+import { type RowEntry, type RowRead, type RowWrite, DAMAGED } from "../../core/storage/engine.ts";
 
 interface Pending {
   readonly number: number;

@@ -43,8 +43,7 @@
  * another cluster or node is an operator error: the boot fails with a message and writes nothing.
  */
 import { assert } from "../../base/assert.ts";
-import type { ActorId } from "../../model/causality/actor.ts";
-import { EPOCH_MAX, sameIdentity } from "../../model/causality/actor.ts";
+import { type ActorId, EPOCH_MAX, sameIdentity } from "../../model/causality/actor.ts";
 import { EpochLease, LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
 import { isBehind, type StoreMark } from "../../storage/store-mark.ts";
 import type { StoredIdentity } from "./identity-file.ts";

@@ -19,8 +19,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
-import type { AppendResult, Disk } from "../../storage/disk.ts";
-import { UNREADABLE } from "../../storage/disk.ts";
+import { type AppendResult, type Disk, UNREADABLE } from "../../storage/disk.ts";
 import type { IdentityCopy } from "./identity-codec.ts";
 import { decodeIdentity, encodeIdentity, IDENTITY_BYTES_MAX } from "./identity-codec.ts";
 import type { NodeIdentity } from "./identity.ts";

@@ -11,8 +11,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
-import type { EpochLease } from "../../model/causality/epoch-lease.ts";
-import { LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
+import { type EpochLease, LEASE_BLOCK } from "../../model/causality/epoch-lease.ts";
 import type { AppendResult, DiskError } from "../../storage/disk.ts";
 import type { StoreMark } from "../../storage/store-mark.ts";
 import type { IdentityFile } from "./identity-file.ts";

@@ -15,8 +15,7 @@
  * Contexts are immutable, sorted by actor and normalized: no entry is empty and no two ranges
  * touch.
  */
-import type { Actor, ActorId } from "./actor.ts";
-import { compareActors, sameIdentity } from "./actor.ts";
+import { type Actor, type ActorId, compareActors, sameIdentity } from "./actor.ts";
 
 export interface ContextEntry extends Actor {
   /** All dots from 1 to n have been seen. */

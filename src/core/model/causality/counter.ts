@@ -29,10 +29,8 @@ import {
   writeDecimal,
 } from "../../base/decimal.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
-import type { Actor } from "./actor.ts";
-import { compareActors } from "./actor.ts";
-import type { CausalContext } from "./context.ts";
-import { descends, createEntry } from "./context.ts";
+import { type Actor, compareActors } from "./actor.ts";
+import { type CausalContext, descends, createEntry } from "./context.ts";
 import type { Dot, CausalRecord, CounterReset } from "./record.ts";
 import { compareResets, COUNT, isLaterReset } from "./record.ts";
 

@@ -24,8 +24,7 @@
  * Tracking") with a causal delta store whose dots have paths.
  */
 import type { Decimal } from "../../base/decimal.ts";
-import type { Actor } from "./actor.ts";
-import { compareActors } from "./actor.ts";
+import { type Actor, compareActors } from "./actor.ts";
 import type { CausalContext } from "./context.ts";
 import { contains, descends, EMPTY_CONTEXT, joinContexts, withDot } from "./context.ts";
 

@@ -10,8 +10,7 @@
  * do the same by accident. A token that fails verification is therefore rejected.
  */
 import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
-import type { SipKey } from "../../base/hashes/siphash.ts";
-import { sipHash } from "../../base/hashes/siphash.ts";
+import { type SipKey, sipHash } from "../../base/hashes/siphash.ts";
 import type { CausalContext } from "./context.ts";
 import { MAC_BYTES } from "./context-token.ts";
 import { entriesBytes, readContext, writeEntries } from "./record-codec.ts";

@@ -20,8 +20,7 @@ import {
   EMPTY_BYTES,
   varintBytes,
 } from "../../base/bytes.ts";
-import type { Actor, ActorId } from "./actor.ts";
-import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
+import { type Actor, type ActorId, compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
 import { RECORD_VERSION } from "./record-codec.ts";
 import { timeAfter } from "./hybrid-time.ts";
 import { EXPIRING, KEY_TTL, MARKER, REGISTER } from "./record.ts";

@@ -6,8 +6,7 @@
  * share the next one.
  */
 import type { AppendResult, Disk } from "../disk.ts";
-import type { DiskTask } from "./disk-task.ts";
-import { runTask } from "./disk-task.ts";
+import { type DiskTask, runTask } from "./disk-task.ts";
 import { encodeManifest, type SegmentManifest } from "./manifest.ts";
 import type { Segments } from "./segments.ts";
 

@@ -7,8 +7,7 @@
  * fails verification.
  */
 import { crc32c } from "../../base/hashes/crc32c.ts";
-import type { Key } from "../../model/keys/key.ts";
-import { KEY_BYTES_MAX } from "../../model/keys/key.ts";
+import { type Key, KEY_BYTES_MAX } from "../../model/keys/key.ts";
 
 export const RECORD_HEADER_BYTES = 28;
 export const KIND_ROW = 1;

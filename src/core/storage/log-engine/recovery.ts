@@ -10,15 +10,12 @@
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Key } from "../../model/keys/key.ts";
-import type { AppendResult, Disk } from "../disk.ts";
-import { UNREADABLE } from "../disk.ts";
-import type { DiskTask, SlicedTask } from "./disk-task.ts";
-import { runInSlices } from "./disk-task.ts";
+import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
+import { type DiskTask, type SlicedTask, runInSlices } from "./disk-task.ts";
 import { type SegmentIndexVisitor, readSegmentIndex } from "./segment-index.ts";
 import { DAMAGED_LENGTH, KeyIndex, REMOVED_LENGTH } from "./key-index.ts";
 import type { LogEngineOptions } from "./options.ts";
-import type { RecordHeader } from "./record.ts";
-import { KIND_REMOVED, KIND_ROW, RECORD_HEADER_BYTES } from "./record.ts";
+import { type RecordHeader, KIND_REMOVED, KIND_ROW, RECORD_HEADER_BYTES } from "./record.ts";
 import type { SegmentManifest, ManifestSegment } from "./manifest.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
 import { MANIFEST_FILES, ManifestFile } from "./manifest-file.ts";

@@ -9,11 +9,9 @@
  */
 import { decodeBinaryString } from "../../base/bytes.ts";
 import type { Key } from "../../model/keys/key.ts";
-import type { Disk } from "../disk.ts";
-import { UNREADABLE } from "../disk.ts";
+import { type Disk, UNREADABLE } from "../disk.ts";
 import { isRowIntact, readHeader, RECORD_HEADER_BYTES, RecordHeader } from "./record.ts";
-import type { Segment } from "./segment.ts";
-import { SEGMENT_HEADER_BYTES } from "./segment.ts";
+import { type Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 
 const WINDOW_BYTES = 256 * 1024;
 /**

@@ -9,8 +9,7 @@
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskDirectory } from "./disk-directory.ts";
 import type { DiskFault } from "./disk-faults.ts";
-import type { SimulatedFile } from "./simulated-file.ts";
-import { SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
+import { type SimulatedFile, SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
 
 const BIT_ROT_BYTES_MAX = 8;
 

@@ -14,8 +14,7 @@
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskFault } from "./disk-faults.ts";
-import type { SimulatedFile } from "./simulated-file.ts";
-import { SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
+import { type SimulatedFile, SECTOR_BYTES, sectorOf, sectorsOf } from "./simulated-file.ts";
 
 const SURVIVAL_RATES = [0, 0.5, 0.9, 1];
 const TORN_RATE = 0.25;

@@ -18,12 +18,9 @@ import type { Random } from "../../../core/base/random.ts";
 import type { AppendResult, Disk, FileEntry } from "../../../core/storage/disk.ts";
 import { UNREADABLE } from "../../../core/storage/disk.ts";
 import { DiskDamage } from "./disk-damage.ts";
-import type { DiskCopy } from "./disk-directory.ts";
-import { DiskDirectory } from "./disk-directory.ts";
-import type { DiskFault } from "./disk-faults.ts";
-import { DiskFaults, NO_DISK_FAULTS } from "./disk-faults.ts";
-import type { SimulatedFile } from "./simulated-file.ts";
-import { sectorOf } from "./simulated-file.ts";
+import { type DiskCopy, DiskDirectory } from "./disk-directory.ts";
+import { type DiskFault, DiskFaults, NO_DISK_FAULTS } from "./disk-faults.ts";
+import { type SimulatedFile, sectorOf } from "./simulated-file.ts";
 import type {
   AppendOperation,
   QueuedDiskOperation,
@@ -33,8 +30,7 @@ import type {
   SyncResult,
 } from "./disk-queues.ts";
 import { DiskQueues } from "./disk-queues.ts";
-import type { SimulatedDiskLatency } from "./disk-latency.ts";
-import { drawStallMs } from "./disk-latency.ts";
+import { type SimulatedDiskLatency, drawStallMs } from "./disk-latency.ts";
 import { garble } from "./power-loss.ts";
 
 export class SimulatedDisk implements Disk {
