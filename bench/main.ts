@@ -2,6 +2,7 @@
 import { parseArgs } from "node:util";
 import { benchSize, formatSizes, publishSizes, type SizeResult } from "./cluster-sizes.ts";
 import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from "./commands.ts";
+import { benchDynamo } from "./dynamo/dynamo.ts";
 import { benchEmbedded, formatEmbedded, publishEmbedded } from "./embedded/embedded.ts";
 import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
@@ -72,6 +73,13 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     console.log(formatCommands(results));
     const isStandard = chosen.length === 0 && !omitsRedis && baseline === undefined;
     if (isRecorded && isStandard) publishCommands(results, own);
+  },
+  async dynamo() {
+    const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 1) };
+    const baseline = values.baseline ?? fail("dynamo needs --baseline");
+    for (const place of select(chosen, ["cluster", "embedded"])) {
+      console.log(await benchDynamo(place, baseline, own));
+    }
   },
   async embedded() {
     const { baseline, "cpu-prof": profileDir } = values;

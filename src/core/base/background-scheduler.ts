@@ -181,11 +181,6 @@ export class BackgroundScheduler {
     return Math.max(0, this.#nextWriteAt - now);
   }
 
-  /** Whether client writes must be paced with `writeDelayMs` and `onClientWrite`. */
-  isStallingWrites(now: Instant): boolean {
-    return this.#writeIntervalMs !== 0 || this.#nextWriteAt > now;
-  }
-
   /** Records an admitted client write, which delays the next one during a stall. */
   onClientWrite(now: Instant, bytes: number): void {
     if (this.#writeIntervalMs === 0) return;

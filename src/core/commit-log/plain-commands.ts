@@ -23,7 +23,7 @@ import type { AdmittedRequest } from "../quorum/operation.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { loadRow, nextDotOf } from "../plans/local-rows.ts";
 import { entryBytesMax } from "../plans/draft.ts";
-import { storePlainPut } from "../plans/plain-put.ts";
+import { createVersion, encodedPutOutcome, storeVersion } from "../plans/plain-put.ts";
 import { type Commit, type PlannedWrite, planTimeOf, writeTimeOf } from "../plans/plan.ts";
 import { storedOutcome, valueDelta } from "../plans/value-plan.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
@@ -49,15 +49,10 @@ export function tryDirectPut(now: Instant, put: DirectPut): boolean {
   if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
   const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
     if (put.hasResponded) return;
-    const receipt = receiptOf(put, token, 1, 1);
-    put.finish(
-      at,
-      request.ignoresContext
-        ? { kind: "stored", context: EMPTY_BYTES, receipt }
-        : storedOutcome(env, request, decodeRecord(delta!)!, receipt),
-    );
+    put.finish(at, encodedPutOutcome(env, request, delta!, receiptOf(put, token, 1, 1)));
   });
-  const delta = storePlainPut(env, request, rowId, write);
+  const version = createVersion(env, request, rowId);
+  const delta = version && storeVersion(env, rowId, version, write);
   // After a rejection by a full disk, the plan finds out why the put must fail.
   if (delta === undefined || env.localReplica.wasRejected) return false;
   const token = term.takeDirectToken();

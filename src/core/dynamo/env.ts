@@ -3,6 +3,7 @@ import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import type { RowDelta } from "../protocol/messages.ts";
 import type { PlanEnv } from "../plans/env.ts";
+import type { ReplicaSets } from "../quorum/replica-set.ts";
 
 /** This node's store of hints for unavailable replicas. */
 export interface LocalHints {
@@ -11,4 +12,5 @@ export interface LocalHints {
 
 export interface DynamoEnv extends PlanEnv {
   readonly hints: LocalHints;
+  readonly replicaSets: ReplicaSets;
 }

@@ -6,25 +6,29 @@
  * With strict quorums and R + W > N, one of the R replicas has each acknowledged write. A sloppy
  * quorum gives that up to stay available: it misses a write that only other nodes have.
  *
- * `reads/` has the messages and timers, which all quorum reads share. A write that depends on the
- * key's value begins with the first two steps. Under load, `fast-path.ts` runs the gets whose
- * replicas agree.
+ * `quorum/reads/` has the messages and timers, which all quorum reads share. A write that depends
+ * on the key's value begins with the first two steps.
  */
 import type { Instant } from "../base/instant.ts";
-import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
+import type { BucketRules } from "../model/buckets/catalogue.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { hintRead } from "../protocol/messages.ts";
-import type { CoordinatorEnv } from "../quorum/env.ts";
+import { clientRequest } from "../protocol/requests.ts";
+import type { CoordinatorEnv, RowId } from "../quorum/env.ts";
 import { FallbackSelector } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, remainingMs } from "../quorum/operation.ts";
-import { valueOutcome } from "../quorum/reads/read-outcomes.ts";
-import { RecordRead, type StartedRead } from "../quorum/reads/record-read.ts";
-import { SessionRead } from "./session-read.ts";
+import { ReadOperation } from "../quorum/reads/read-operation.ts";
+import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
+import { RecordRead, ReplicaRecord } from "../quorum/reads/record-read.ts";
+import type { DynamoEnv } from "./env.ts";
+
+const PLAIN_GET = clientRequest({ operation: "get", key: "" as Key });
 
 export class DynamoRead extends RecordRead {
   #fallbacks: FallbackSelector | undefined = undefined;
   /** The versions that fallbacks have returned. */
-  #hinted: CausalRecord = EMPTY_RECORD;
+  #hinted: ReplicaRecord = ReplicaRecord.EMPTY;
 
   /**
    * Step 1: The local row is the first response. The paper asks all other replicas, but the R − 1
@@ -86,37 +90,42 @@ export class DynamoRead extends RecordRead {
    * Step 2: The join drops each version that another node has seen replaced or deleted. The
    * remaining ones are concurrent. No clock decides between them, so no write is lost.
    */
-  protected override merge(): CausalRecord {
+  protected override merge(): ReplicaRecord {
     const merged = super.merge();
-    return this.#hinted === EMPTY_RECORD ? merged : merged.join(this.#hinted);
+    return this.#hinted === ReplicaRecord.EMPTY ? merged : merged.join(this.#hinted);
   }
 }
 
-/** With the option `session`, the base class first has a majority store the merged record. */
-export class GetOperation extends SessionRead {
-  declare protected readonly quorumRead: DynamoRead;
-
+export class GetOperation extends ReadOperation<ReplicaRecord> {
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted, new DynamoRead(env, admitted));
   }
 
+  /**
+   * Step 1 with R = 1, as in an embedded store: the local row is the whole quorum. There is nothing
+   * to ask, merge or repair, so the caller may read that row at once (`routing/local-get.ts`).
+   */
+  static isLocalQuorum(env: DynamoEnv, { partition, key }: RowId, rules: BucketRules): boolean {
+    const layout = env.layout();
+    const set = env.replicaSets.of(layout, partition, PLAIN_GET, rules);
+    if ("kind" in set || set.readNeeded > 1 || !set.replicas.includes(env.self)) return false;
+    return layout.catalogue.of(key)?.r === undefined && !env.liveness.isDegraded(env.self);
+  }
+
   /** R nodes have responded. `stored` is a bitmask of the replicas that have the merged record. */
-  protected succeed(now: Instant, merged: CausalRecord, stored: number): void {
+  protected succeed(now: Instant, merged: ReplicaRecord, stored: number): void {
     const { env, admitted, quorumRead } = this;
 
     // Step 3: The response has all siblings, newest first, and a context that covers them. A put
     // with that context replaces exactly these versions, which is how a client reconciles them.
     const receipt = this.receipt(quorumRead.tracker, stored, 1);
-    this.respond(now, valueOutcome(env, admitted, merged, receipt));
+    const outcome = merged.only
+      ? onlyValueOutcome(env, admitted.request, merged.bytes, merged.only, receipt)
+      : valueOutcome(env, admitted, merged.record, receipt);
+    this.respond(now, outcome);
 
     // Step 4: Each replica that has returned less gets the merged record, even if it responds late.
     // A repair creates no version, so it is safe to lose, delay or repeat it.
     quorumRead.startReadRepair(now, 0);
-  }
-
-  /** Continues a get that the fast path has started. */
-  resume(now: Instant, started: StartedRead): void {
-    this.quorumRead.resume(started);
-    this.awaitReplicas(now, this.admitted.startedAt);
   }
 }

@@ -5,95 +5,82 @@
  *     4. respond once W nodes have stored it    5. give a hint to a fallback for a failed replica
  *
  * Replicas merge versions, in any order and any number of times. A put therefore needs no lock and
- * no agreement, and two concurrent puts become siblings. Deletes, mutations and batches take the
- * same steps. `write.ts` has what surrounds them: the reads that some writes need first, the
- * timers, and layout changes. Under load, `fast-path.ts` takes the first four steps for many puts
- * at once.
+ * no agreement, and two concurrent puts become siblings.
+ *
+ * This class runs a put that simply replaces the key's value. A write that depends on more than the
+ * local row, such as a delete or a put with a context, first needs a plan. `write.ts` extends this
+ * class for those, and continues a put that meets a conflict or a new layout.
  */
 import type { Instant } from "../base/instant.ts";
+import { type CausalContext, EMPTY_CONTEXT, joinContexts } from "../model/causality/context.ts";
 import type { NodeId } from "../model/node-id.ts";
-import type { RowDelta } from "../protocol/messages.ts";
-import type { Commit } from "../plans/plan.ts";
-import { DynamoWrite } from "./write.ts";
+import { createVersion, encodedPutOutcome, storeVersion } from "../plans/plain-put.ts";
+import { NO_ROWS, type WrittenRows } from "../protocol/messages.ts";
+import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
+import { connectedReplicas, reachableNodes } from "../quorum/fallback-selector.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
+import type { DynamoEnv } from "./env.ts";
+import { WriteSender } from "./write-sender.ts";
 
+const TIMED_OUT = "too few replicas acknowledged the write before the timeout";
 const TOO_FEW_LEFT =
   "too few replicas stored the write; the others disconnected or rejected it (for example, " +
   "because of a full disk)";
 
-export class PutOperation extends DynamoWrite {
-  protected write(now: Instant): void {
-    const { env, admitted, plan } = this;
+export class PutOperation extends CoordinatorOperation {
+  declare readonly env: DynamoEnv;
+  /** It sends the messages, and its `tracker` counts the nodes that have responded. */
+  readonly sender: WriteSender;
+  /** What the replicas that have kept other data had seen. See `Acknowledgments.conflict`. */
+  conflict: CausalContext | undefined = undefined;
 
-    // Step 1: The plan creates the version (`plans/value-plan.ts`). It has a new dot of this node,
-    // and the context of the versions that it replaces. These two are the paper's vector clock.
-    const version = plan.run(now, this);
-    if (version === undefined) return;
-    if (version.kind !== "commit") return this.finish(now, version);
+  constructor(env: DynamoEnv, admitted: AdmittedRequest) {
+    super(env, admitted);
+    this.sender = new WriteSender(env, admitted);
+  }
 
-    // Nothing is stored yet, so this is the last moment at which the write can fail definitely.
-    const problem = this.checkCommit(version);
+  start(now: Instant): void {
+    const { env } = this;
+    const { id, request, rowId } = this.admitted;
+
+    // Nothing is stored yet, so this is the last moment at which the put can fail definitely.
+    const connected = connectedReplicas(env, this.admitted);
+    const problem = this.checkNodes(connected);
     if (problem !== undefined) return this.finish(now, problem);
+
+    // Step 1: The version has a new dot of this node, and the context of the versions that it
+    // replaces. These two are the paper's vector clock.
+    const version = createVersion(env, request, rowId);
 
     // Step 2: The local row comes first, because the next version of the key follows from it. The
     // disk acknowledges it like any other replica, so it counts toward W only once it is durable.
-    const waiter = { to: env.self, id: admitted.id };
-    const rows = env.localReplica.storeRows(admitted.rowId.partition, version.changes, waiter);
-    if (typeof rows === "string") this.onLocalRefusal(now, version, rows);
-    else this.replicate(now, version, rows, true);
+    const delta = version && storeVersion(env, rowId, version, { to: env.self, id });
+
+    // A damaged row or a large collection needs a plan, which every restarted put gets.
+    if (delta === undefined) return env.restart(now, id);
+    this.replicate(now, { key: rowId.key, delta, more: NO_ROWS }, connected);
+    this.decide(now);
   }
 
   /** Step 3: Every replica gets the version. W decides only when the client gets its response. */
-  protected replicate(
-    now: Instant,
-    version: Commit,
-    rows: readonly RowDelta[],
-    isStored: boolean,
-  ): void {
-    const { env, admitted, sender, tracker } = this;
-    this.beginSending(now, version, rows);
+  protected replicate(now: Instant, rows: WrittenRows, connected: number): void {
+    const { env, admitted, sender } = this;
+    admitted.timer.begin(now, "replicas");
+    sender.begin(now, rows);
     for (let replica = 0; replica < admitted.writeReplicas.length; replica++) {
-      const node = admitted.writeReplicas[replica]!;
-      if (node === env.self) {
-        if (!isStored) tracker.reject(replica);
-      } else if (env.liveness.isConnected(node)) sender.send(replica);
+      if (admitted.writeReplicas[replica] === env.self) continue;
+      if ((connected & (1 << replica)) !== 0) sender.send(replica);
       else this.#onFailed(now, replica);
     }
-    this.endSending(now);
-    this.#decide(now);
+    sender.sendToOtherRegions();
+    env.deadlines.set(this.deadline, sender.fallbackAt(now));
   }
 
   override onWriteAck(now: Instant, replica: number): void {
     if (!this.sender.isSent) return;
     this.sender.onResponse(now, replica);
-    this.tracker.accept(replica);
-    this.#decide(now);
-  }
-
-  /** The replica has disconnected, has been declared dead, or has rejected the write. */
-  onLost(now: Instant, replica: number): void {
-    if (!this.sender.isSent) return;
-    if (this.tracker.isPending(replica)) this.#onFailed(now, replica);
-    this.#decide(now);
-  }
-
-  /** A slow replica gets a fallback too, but still counts if it responds first. */
-  protected onSlow(now: Instant): void {
-    for (const replica of this.sender.overdue(now)) this.#handOff(now, replica);
-    this.#decide(now);
-  }
-
-  override onHintAck(now: Instant, fallback: NodeId): void {
-    this.tracker.acceptFallback(this.sender.fallbacks.onAck(fallback));
-    this.#decide(now);
-  }
-
-  override onFallbackLost(now: Instant, fallback: NodeId): void {
-    const replica = this.sender.fallbacks.onLost(fallback);
-    if (!this.tracker.isHinted(replica)) {
-      if (!this.sender.fallbacks.isAnyAwaited(replica)) this.tracker.cancelFallback(replica);
-      this.#handOff(now, replica);
-    }
-    this.#decide(now);
+    this.sender.tracker.accept(replica);
+    this.decide(now);
   }
 
   /**
@@ -104,28 +91,160 @@ export class PutOperation extends DynamoWrite {
    * A version that has been sent can spread by repair at any later time. A write that misses its
    * quorum has therefore not failed: its outcome is unknown.
    */
-  #decide(now: Instant): void {
-    const { tracker } = this;
+  protected decide(now: Instant): void {
+    const { tracker } = this.sender;
     if (!this.hasResponded && tracker.isMet) this.onQuorum(now);
     else if (!this.hasResponded && tracker.isImpossible) this.respondUnknown(now, TOO_FEW_LEFT);
     // The operation stays open after its response, because a late replica may still need a hint.
     if (this.hasResponded) this.linger(now, tracker.isComplete);
   }
 
-  #onFailed(now: Instant, replica: number): void {
-    this.tracker.reject(replica);
-    if (!this.sender.fallbacks.has(replica)) this.#handOff(now, replica);
+  protected onQuorum(now: Instant): void {
+    if (this.conflict !== undefined) return this.writeAgain(now);
+    const { env, admitted, sender } = this;
+    const receipt = this.receipt(sender.tracker, sender.tracker.acked, 1);
+    this.respond(now, encodedPutOutcome(env, admitted.request, sender.rows.delta, receipt));
   }
 
   /**
    * Step 5: The next node after the replicas stores the version as a hint, which names the replica.
-   * It delivers the hint when that replica returns (`replication/handoff/`). Without a fallback,
-   * this node keeps the hint. That one does not count, because the local row counts already.
+   * It delivers the hint when that replica returns (`handoff/`). Without a fallback, this node
+   * keeps the hint. That one does not count, because the local row counts already.
    */
   #handOff(now: Instant, replica: number): void {
     const fallback = this.sender.nextFallback(replica);
     if (fallback === undefined) return this.sender.storeHint(now, replica);
-    this.tracker.expectFallback(replica);
+    this.sender.tracker.expectFallback(replica);
     this.sender.sendHint(now, replica, fallback);
+  }
+
+  override onHintAck(now: Instant, fallback: NodeId): void {
+    this.sender.tracker.acceptFallback(this.sender.fallbacks.onAck(fallback));
+    this.decide(now);
+  }
+
+  // The rest of this file handles the failures that lead to step 5, and the end of the put.
+
+  /** The replica has disconnected, has been declared dead, or has rejected the write. */
+  onLost(now: Instant, replica: number): void {
+    if (!this.sender.isSent) return;
+    if (this.sender.tracker.isPending(replica)) this.#onFailed(now, replica);
+    this.decide(now);
+  }
+
+  #onFailed(now: Instant, replica: number): void {
+    this.sender.tracker.reject(replica);
+    if (!this.sender.fallbacks.has(replica)) this.#handOff(now, replica);
+  }
+
+  override onRejected(now: Instant, replica: number): void {
+    if (this.sender.isSent) this.sender.onResponse(now, replica);
+    this.onLost(now, replica);
+  }
+
+  override onPeerLost(now: Instant, peer: NodeId): void {
+    const replica = this.admitted.writeReplicas.indexOf(peer);
+    if (replica >= 0) this.sender.onLost(now, replica);
+    super.onPeerLost(now, peer);
+  }
+
+  override hasFallback(node: NodeId): boolean {
+    return this.sender.hasFallback(node);
+  }
+
+  override onFallbackLost(now: Instant, fallback: NodeId): void {
+    const { tracker, fallbacks } = this.sender;
+    const replica = fallbacks.onLost(fallback);
+    if (!tracker.isHinted(replica)) {
+      if (!fallbacks.isAnyAwaited(replica)) tracker.cancelFallback(replica);
+      this.#handOff(now, replica);
+    }
+    this.decide(now);
+  }
+
+  /** A slow replica gets a fallback too, but still counts if it responds first. */
+  onDeadline(now: Instant): void {
+    const { env, sender, hasResponded } = this;
+    const deadlineAt = hasResponded ? sender.lingersUntil : this.admitted.deadlineAt;
+    if (now >= deadlineAt) {
+      sender.hintUnacknowledged(now);
+      return this.expire(now);
+    }
+    env.deadlines.set(this.deadline, hasResponded ? deadlineAt : sender.fallbackAt(now));
+    if (!hasResponded) for (const replica of sender.overdue(now)) this.#handOff(now, replica);
+    this.decide(now);
+  }
+
+  /** A replica has kept data beside the new value, because this node had missed a write. */
+  onConflict(seen: CausalContext): void {
+    const before = this.conflict ?? seen;
+    const isUnknown = before.length === 0 || seen.length === 0;
+    this.conflict = isUnknown ? EMPTY_CONTEXT : joinContexts(before, seen);
+  }
+
+  /**
+   * Restarts the request for a further commit, after W nodes have stored this one. Each commit has
+   * its own deadline, so that a large removal ends even if its client has left.
+   */
+  protected writeAgain(now: Instant): void {
+    const { env } = this;
+    const { id, startedAt, deadlineAt } = this.admitted;
+    const timeoutMs = Math.max(deadlineAt - startedAt, env.config.requestTimeoutMs);
+    const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
+    env.restart(now, id, { ...times, gcEpoch: env.gcEpoch() });
+  }
+
+  /** Whether a version has been sent, so that the request cannot start from the beginning. */
+  get hasWritten(): boolean {
+    return this.sender.isSent;
+  }
+
+  /** Ends a write that cannot restart under a new layout, and returns the failure to report. */
+  abort(_now: Instant, failure: Failed): Failed {
+    return this.hasWritten ? { ...failure, code: "OUTCOME_UNKNOWN" } : failure;
+  }
+
+  expire(now: Instant): void {
+    if (!this.hasResponded) this.respondUnknown(now, TIMED_OUT);
+    this.sender.hintCurrentRows(now);
+    this.close(now);
+  }
+
+  override stopWaiting(now: Instant): void {
+    if (!this.isClosed && this.sender.isSent) this.sender.hintRemote(now);
+    super.stopWaiting(now);
+  }
+
+  protected abandonPending(now: Instant): void {
+    this.sender.abandonPending(now);
+  }
+
+  override get unacknowledged(): number {
+    return this.sender.pending;
+  }
+
+  protected override get overdue(): number {
+    const { tracker, isSent } = this.sender;
+    if (!isSent || (tracker.isMet && tracker.hinted === 0)) return 0;
+    return tracker.counted & ~(tracker.acked | tracker.failed);
+  }
+
+  /** Fails a write that the reachable nodes cannot complete. `connected` is a bitmask. */
+  protected checkNodes(connected: number): Failed | undefined {
+    const needed = this.admitted.writeNeeded;
+    const got = reachableNodes(this.env, this.admitted, connected);
+    if (got >= needed) return undefined;
+    const detail = "too few nodes are reachable; nothing was written";
+    return failed("QUORUM_NOT_MET", detail, { needed, got });
+  }
+
+  protected respondUnknown(now: Instant, detail: string): void {
+    const counts = { needed: this.admitted.writeNeeded, got: this.sender.tracker.got };
+    this.respond(now, failed("OUTCOME_UNKNOWN", detail, counts));
+  }
+
+  protected finish(now: Instant, outcome: Outcome): void {
+    this.respond(now, outcome);
+    this.close(now);
   }
 }

@@ -9,10 +9,11 @@ import { KeyView } from "../model/crdt/key-view.ts";
 import { type Outcome, failed } from "../protocol/outcomes.ts";
 import { isCollectionQuery } from "../plans/local-rows.ts";
 import { queryOutcome } from "../quorum/reads/read-outcomes.ts";
-import { GetOperation } from "./get.ts";
+import type { ReplicaRecord } from "../quorum/reads/record-read.ts";
+import { SessionRead } from "./session-read.ts";
 
-export class QueryOperation extends GetOperation {
-  protected override succeed(now: Instant, record: CausalRecord, stored: number): void {
+export class QueryOperation extends SessionRead {
+  protected override succeed(now: Instant, { record }: ReplicaRecord, stored: number): void {
     const { env, admitted } = this;
     if ((hasMarker(record) || this.hasChunks) && isCollectionQuery(admitted.request)) {
       env.localReplica.repair(admitted.rowId, { record, bytes: encodeRecord(record) });

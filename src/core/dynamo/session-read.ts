@@ -19,18 +19,18 @@ import type { Instant } from "../base/instant.ts";
 import { write, type RejectReason } from "../protocol/messages.ts";
 import { failed, type FailureCode } from "../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
-import { ReadOperation } from "../quorum/reads/read-operation.ts";
+import type { ReplicaRecord } from "../quorum/reads/record-read.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "../quorum/operation.ts";
 import { bitCount } from "../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum/quorum.ts";
-import type { CausalRecord } from "../model/causality/record.ts";
 import { encodeRecord } from "../model/causality/record-codec.ts";
+import { GetOperation } from "./get.ts";
 
-/** The base of gets and queries. It skips the write-back for a request that needs none. */
-export abstract class SessionRead extends ReadOperation<CausalRecord> {
+/** A query extends this class too, so it skips the write-back for a request that needs none. */
+export class SessionRead extends GetOperation {
   #writeBack: WriteBack | undefined = undefined;
   /** Responses that arrive during the write-back do not change it. */
-  #result: CausalRecord | undefined = undefined;
+  #result: ReplicaRecord | undefined = undefined;
 
   override onWriteAck(now: Instant, replica: number): void {
     this.#writeBack?.onWriteAck(now, replica);
@@ -103,7 +103,7 @@ export abstract class SessionRead extends ReadOperation<CausalRecord> {
       return undefined;
     }
     this.#result = merged;
-    const writeBack = new WriteBack(env, admitted, encodeRecord(merged), now);
+    const writeBack = new WriteBack(env, admitted, encodeRecord(merged.record), now);
     const { fallbackDelayMs } = env.config;
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
     writeBack.start(now, stored, quorumRead.tracker.acked);

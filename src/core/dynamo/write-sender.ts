@@ -10,7 +10,6 @@ import type { NodeId } from "../model/node-id.ts";
 import {
   hint,
   inlineFirst,
-  type RowDelta,
   write,
   type WriteMessage,
   rowsOf,
@@ -21,6 +20,9 @@ import { type QuorumTracker } from "../quorum/quorum.ts";
 import { FallbackSelector, mayUseFallbacks } from "../quorum/fallback-selector.ts";
 import { relayWrite } from "./relay.ts";
 import type { DynamoEnv } from "./env.ts";
+
+/** A low estimate of the rate at which a healthy replica receives and stores a delta. */
+const TRANSFER_BYTES_PER_MS = 16 * 1024;
 
 export class WriteSender {
   readonly tracker: QuorumTracker;
@@ -35,7 +37,7 @@ export class WriteSender {
   /** A bitmask of the relays whose regions have not been sent the write directly. */
   #relays = 0;
   /** Rows of the request's partition, which each node stores atomically. `begin` sets them. */
-  #rows!: WrittenRows;
+  rows!: WrittenRows;
   /** The message for the replicas, at the time of `begin`. */
   #first: WriteMessage | undefined = undefined;
   isSent = false;
@@ -67,9 +69,9 @@ export class WriteSender {
     return Math.max(deadlineAt, startedAt + this.#env.config.requestTimeoutMs);
   }
 
-  begin(now: Instant, rows: readonly RowDelta[]): void {
+  begin(now: Instant, rows: WrittenRows): void {
     this.isSent = true;
-    this.#rows = inlineFirst(rows);
+    this.rows = rows;
     this.#sentAt = now;
   }
 
@@ -91,15 +93,19 @@ export class WriteSender {
     }
   }
 
-  /** Like `begin`, for rows that were already sent to all replicas. The numbers are bitmasks. */
-  resume(rows: readonly RowDelta[], acked: number, relays: number): void {
-    const { writeReplicas, startedAt } = this.#admitted;
-    this.begin(startedAt, rows);
-    this.#relays = relays;
-    for (let replica = 0; replica < writeReplicas.length; replica++) {
-      if (writeReplicas[replica] !== this.#env.self) this.#sent |= 1 << replica;
-      if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
-    }
+  /**
+   * Returns the time at which the replicas that have not responded get fallbacks. A replica needs
+   * longer for a large delta, and hints would then only multiply the work. The extra wait leaves
+   * at least half of the remaining time to the fallbacks.
+   */
+  fallbackAt(now: Instant): Instant {
+    const { fallbackDelayMs } = this.#env.config;
+    const { deadlineAt } = this.#admitted;
+    let bytes = this.rows.key.length + this.rows.delta.length;
+    for (const { key, delta } of this.rows.more) bytes += key.length + delta.length;
+    const transferMs = Math.floor(bytes / TRANSFER_BYTES_PER_MS);
+    const longestMs = Math.min(fallbackDelayMs + transferMs, (deadlineAt - now) / 2);
+    return Math.max(now, Math.min(now + Math.max(fallbackDelayMs, longestMs), deadlineAt));
   }
 
   abandonPending(now: Instant): void {
@@ -172,12 +178,12 @@ export class WriteSender {
     const { regions, rowId, epoch } = this.#admitted;
     if (regions === undefined || (this.pending & ~this.#hintedLocally) === 0) return;
     if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
-    const rows = rowsOf(this.#rows).flatMap(({ key }) => {
+    const rows = rowsOf(this.rows).flatMap(({ key }) => {
       const delta = this.#env.localReplica.recordBytes(rowId.partition, key);
       return typeof delta === "object" ? [{ key, delta: delta.slice() }] : [];
     });
     if (rows.length === 0) return;
-    this.#rows = inlineFirst(rows);
+    this.rows = inlineFirst(rows);
     this.hintRemote(now);
   }
 
@@ -201,7 +207,7 @@ export class WriteSender {
   sendHint(now: Instant, replica: number, fallback: NodeId): void {
     const { id, epoch, gcEpoch, writeReplicas } = this.#admitted;
     const [target, left] = [writeReplicas[replica]!, remainingMs(this.#admitted, now)];
-    const { key, delta, more } = this.#rows;
+    const { key, delta, more } = this.rows;
     const message = hint(id, epoch, gcEpoch, left, target, key, delta, more, this.#stamp(now));
     this.#env.effects.send(fallback, message);
   }
@@ -210,7 +216,7 @@ export class WriteSender {
     const target = this.#admitted.writeReplicas[replica]!;
     if (target === this.#env.self || (this.#hintedLocally & (1 << replica)) !== 0) return;
     this.#hintedLocally |= 1 << replica;
-    this.#env.hints.storeLocalHint(now, rowsOf(this.#rows), target, this.#admitted.startedAt);
+    this.#env.hints.storeLocalHint(now, rowsOf(this.rows), target, this.#admitted.startedAt);
   }
 
   /** Call this before the response is counted. */
@@ -218,15 +224,13 @@ export class WriteSender {
     const { writeReplicas } = this.#admitted;
     const peer = writeReplicas[replica]!;
     if (peer === this.#env.self || !this.tracker.isPending(replica)) return;
-    const elapsedMs = now - this.#sentAt;
-    this.#env.liveness.onResponse(peer, elapsedMs);
-    this.#env.effects.emit({ kind: "replica-responded", peer, phase: "write", elapsedMs });
+    this.#env.latencies.onResponse(now, peer, "write", now - this.#sentAt);
   }
 
   #message(now: Instant): WriteMessage {
     const { id, epoch, gcEpoch } = this.#admitted;
     const left = Math.max(0, Math.ceil(this.lingersUntil - now));
-    const { key, delta, more } = this.#rows;
+    const { key, delta, more } = this.rows;
     return write(id, epoch, gcEpoch, left, key, delta, more, this.#stamp(now));
   }
 

@@ -1,33 +1,55 @@
-/** Stores a put without a plan, if it only has to replace the local row of its key. */
-import type { CausalRecord } from "../model/causality/record.ts";
+/** The steps of a put that needs no plan, because it only replaces the local row of its key. */
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import { decodeRecord } from "../model/causality/record-codec.ts";
+import { CausalRecord } from "../model/causality/record.ts";
 import { nextTime } from "../model/causality/register.ts";
+import type { Overwrite } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
+import type { CoreReceipt, Outcome } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
-import { DAMAGED } from "../storage/engine.ts";
 import type { CoordinatorEnv, RowId, StoreWaiter } from "../quorum/env.ts";
-import { valueDelta } from "./value-plan.ts";
+import { DAMAGED } from "../storage/engine.ts";
+import { storedOutcome, valueDelta } from "./value-plan.ts";
 
-/**
- * Returns the encoded delta, or undefined if the put needs a plan. The row is not decoded if it has
- * a single value. See `LocalReplica.wasRejected` for a full disk.
- */
-export function storePlainPut(
+/** The delta of a put. It is already encoded if the old row has a single value. */
+type NewVersion = Overwrite | CausalRecord;
+
+/** Returns undefined if the put needs a plan. */
+export function createVersion(
   env: CoordinatorEnv,
   request: ClientRequest,
   rowId: RowId,
+): NewVersion | undefined {
+  return env.localReplica.planOverwrite(rowId, request) ?? planDecoded(env, request, rowId);
+}
+
+/**
+ * Returns the encoded delta, or undefined if the put needs a plan. See `LocalReplica.wasRejected`
+ * for a full disk.
+ */
+export function storeVersion(
+  { localReplica }: CoordinatorEnv,
+  rowId: RowId,
+  version: NewVersion,
   waiter: StoreWaiter,
 ): Uint8Array | undefined {
-  const { localReplica } = env;
-  const overwrite = localReplica.planOverwrite(rowId, request);
-  if (overwrite !== undefined) {
-    const isStored = localReplica.storeOverwrite(rowId, overwrite, waiter);
-    return isStored ? overwrite.record : undefined;
+  if (!(version instanceof CausalRecord)) {
+    return localReplica.storeOverwrite(rowId, version, waiter) ? version.record : undefined;
   }
-  const delta = planDecoded(env, request, rowId);
-  if (delta === undefined) return undefined;
-  const changes = [{ key: rowId.key, delta, isMinted: true }];
+  const changes = [{ key: rowId.key, delta: version, isMinted: true }];
   const rows = localReplica.storeRows(rowId.partition, changes, waiter);
   return typeof rows === "string" ? undefined : rows[0]!.delta;
+}
+
+/** Decodes the delta only if the caller wants its context. */
+export function encodedPutOutcome(
+  env: CoordinatorEnv,
+  request: ClientRequest,
+  delta: Uint8Array,
+  receipt: CoreReceipt,
+): Outcome {
+  if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
+  return storedOutcome(env, request, decodeRecord(delta)!, receipt);
 }
 
 /** Returns the delta of a put whose row is new or has several values. */

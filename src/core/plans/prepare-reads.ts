@@ -26,7 +26,7 @@ import { CollectionRead } from "../quorum/reads/collection-read.ts";
 import { HoldersRead } from "../quorum/reads/holders-read.ts";
 import { PageRead } from "../quorum/reads/range.ts";
 import { ReadOperation } from "../quorum/reads/read-operation.ts";
-import type { RecordRead } from "../quorum/reads/record-read.ts";
+import type { RecordRead, ReplicaRecord } from "../quorum/reads/record-read.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { OpenKey } from "./open-keys.ts";
 import type { PreparedEntry } from "./prepared-entries.ts";
@@ -282,7 +282,7 @@ type OnRead = (now: Instant, failure: Failed | undefined, hadMismatch?: boolean)
 type OnPage = (now: Instant, page: RangePage | Failed) => void;
 
 /** Merges the rows of R replicas into the local row. */
-class RowRead extends ReadOperation<CausalRecord> {
+class RowRead extends ReadOperation<ReplicaRecord> {
   readonly #open: OpenKey;
   readonly #isOptional: boolean;
   readonly #onRead: OnRead;
@@ -318,7 +318,7 @@ class RowRead extends ReadOperation<CausalRecord> {
     const { partition, key } = this.admitted.rowId;
     this.retire(now);
     if (this.env.localReplica.load(partition, key) !== DAMAGED) {
-      this.#merge(this.quorumRead.merged());
+      this.#merge(this.quorumRead.merged().record);
     }
   }
 
@@ -330,7 +330,7 @@ class RowRead extends ReadOperation<CausalRecord> {
     }
   }
 
-  protected succeed(now: Instant, record: CausalRecord, stored: number): void {
+  protected succeed(now: Instant, { record }: ReplicaRecord, stored: number): void {
     const isSloppy = this.quorumRead.tracker.hinted !== 0;
     if (isSloppy && discardsExpired(this, record)) return this.fail(now, UNCONFIRMED_EXPIRY);
     const self = 1 << this.admitted.replicas.indexOf(this.env.self);

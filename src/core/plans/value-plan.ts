@@ -166,10 +166,15 @@ export class ValuePlan implements Plan {
       changes: [{ key: request.key, delta, isMinted: true }],
       onQuorum: (receipt, { conflict }) => {
         if (isFinal || conflict === undefined) return storedOutcome(env, request, delta, receipt);
-        this.#conflict = { delta, seen: conflict, waitsLeft: WAITS_MAX };
+        this.onConflict(delta, conflict);
         return "again";
       },
     };
+  }
+
+  /** Makes the next run plan the second commit. `delta` is the first one. */
+  onConflict(delta: CausalRecord, seen: CausalContext): void {
+    this.#conflict = { delta, seen, waitsLeft: WAITS_MAX };
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {

@@ -75,6 +75,12 @@ export interface Liveness {
   p95Ms(node: NodeId): number;
 }
 
+/** As implemented by `ReplicaLatencies`. */
+export interface Latencies {
+  costOf(now: Instant, peer: NodeId): number;
+  onResponse(now: Instant, peer: NodeId, phase: "read" | "write", elapsedMs: number): void;
+}
+
 /** The size limit of a bucket, as implemented by `LimitedBucket`. */
 export interface BucketLimit {
   /** Returns the failure of a write that the limit does not allow. */
@@ -234,6 +240,7 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly secret: SipKey;
   readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
+  readonly latencies: Latencies;
   readonly localReplica: LocalReplica;
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
@@ -259,8 +266,8 @@ export interface CoordinatorEnv extends TimerEnv {
    */
   startPart(now: Instant, part: { start(now: Instant): void }): void;
   /**
-   * Routes the request again under the current layout and a new ID, with these changes. The
-   * operation's successor continues it, if it has one.
+   * Routes the request again under the current layout and a new ID, with these changes. A write
+   * that has sent rows goes on from there.
    */
   restart(now: Instant, id: number, changes?: RequestChanges): void;
   /** Removes an operation that waits for no more responses. */

@@ -142,14 +142,15 @@ export class FallbackSelector {
  * Returns how many nodes could store the write now, so that the caller can reject it before
  * anything is stored. Of several replica sets, the one with the largest shortfall counts.
  */
-export function reachableNodes(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+export function reachableNodes(
+  env: CoordinatorEnv,
+  admitted: AdmittedRequest,
+  connected: number = connectedReplicas(env, admitted),
+): number {
   const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
-  const connected = connectedReplicas(env, admitted);
-  const whole = {
-    mask: (1 << writeReplicas.length) - 1,
-    needed: writeNeeded,
-    primaries: writePrimaries,
-  };
+  const all = (1 << writeReplicas.length) - 1;
+  if (connected === all) return writeReplicas.length;
+  const whole = { mask: all, needed: writeNeeded, primaries: writePrimaries };
   let least = Number.POSITIVE_INFINITY;
   for (const { mask, needed, primaries } of quorumSets ?? [whole]) {
     let count = bitCount(connected & mask);

@@ -259,11 +259,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return this.#hasResponded;
   }
 
-  /** Records that the fast path has already sent the response. */
-  protected markResponded(): void {
-    this.#hasResponded = true;
-  }
-
   /** The period that counts as latency for the limit on requests in flight. */
   protected get span(): RequestSpan {
     return this.admitted;
@@ -338,14 +333,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
    */
   get isOutdated(): boolean {
     return true;
-  }
-
-  /**
-   * Returns the operation that continues this one after a reroute, or undefined if the request can
-   * start again from the beginning.
-   */
-  successor(_admitted: AdmittedRequest): CoordinatorOperation | undefined {
-    return undefined;
   }
 
   /** Closes the operation without a response, because a successor will respond. */

@@ -55,6 +55,48 @@ type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 const MAJORITY: Defaults = { r: "quorum", w: "quorum", isSloppy: false };
 
+interface KnownSet extends Defaults {
+  readonly set: ReplicaSet;
+}
+
+/** Remembers the last replica set of each partition, for reads and writes of each kind. */
+export class ReplicaSets {
+  readonly #resolver: Resolver;
+  #layout: Layout | undefined = undefined;
+  #known: (KnownSet | undefined)[] = [];
+
+  constructor(resolver: Resolver) {
+    this.#resolver = resolver;
+  }
+
+  /** Like `resolveReplicaSet`. */
+  of(
+    layout: Layout,
+    partition: number,
+    request: ClientRequest,
+    rules: BucketRules,
+  ): ReplicaSet | Failed {
+    if (layout !== this.#layout) {
+      this.#layout = layout;
+      this.#known = new Array<undefined>(4 * layout.partitionCount).fill(undefined);
+    }
+    const { config, self } = this.#resolver;
+    const r = request.r === "default" ? config.r : request.r;
+    const w = request.w === "default" ? config.w : request.w;
+    const { isLinearizable, isSloppy } = rules;
+    const isUsual = request.pr === "default" && request.pw === "default" && !request.session;
+    const at = 4 * partition + (isLinearizable ? 2 : 0) + (isReadOnly(request.operation) ? 1 : 0);
+    const known = isUsual ? this.#known[at] : undefined;
+    if (known?.r === r && known.w === w && known.isSloppy === isSloppy) return known.set;
+    const set = resolveReplicaSet(layout, partition, request, rules, this.#resolver);
+    // On a node that is no replica, the set can also depend on which nodes are reachable.
+    if (isUsual && !("kind" in set) && set.replicas.includes(self)) {
+      this.#known[at] = { r, w, isSloppy, set };
+    }
+    return set;
+  }
+}
+
 /** Fails if the request requires more replicas than the key has. */
 export function resolveReplicaSet(
   layout: Layout,

@@ -11,6 +11,7 @@ import type { NodeId } from "../model/node-id.ts";
 import { NO_WAITS, type RequestTiming, totalMsOf } from "../protocol/request-timing.ts";
 
 type Wait = "queue" | "script" | "replicas" | "forward";
+type Timing = { -readonly [Part in keyof RequestTiming]: RequestTiming[Part] };
 
 export interface TimerEnv {
   readonly self: NodeId;
@@ -20,22 +21,15 @@ export interface TimerEnv {
 
 export class RequestTimer {
   readonly #env: TimerEnv;
-  readonly #timing: { -readonly [Part in keyof RequestTiming]: RequestTiming[Part] } = {
-    ...NO_WAITS,
-  };
-  #wait: Wait;
+  /** The timing up to the last call of `begin` or `account`. */
+  timing: RequestTiming = NO_WAITS;
+  #wait: Wait = "queue";
   #since: Instant;
   #longestReplicaMs = 0;
 
-  constructor(env: TimerEnv, startedAt: Instant, wait: Wait = "queue") {
+  constructor(env: TimerEnv, startedAt: Instant) {
     this.#env = env;
     this.#since = startedAt;
-    this.#wait = wait;
-  }
-
-  /** Returns the timing up to the last call of `begin` or `account`. */
-  get timing(): RequestTiming {
-    return { ...this.#timing };
   }
 
   /** Ends the current wait, and begins another. */
@@ -49,41 +43,48 @@ export class RequestTimer {
     const ms = now - this.#since;
     if (ms <= 0) return;
     this.#since = now;
-    if (this.#wait === "queue") this.#timing.queueMs += ms;
-    else if (this.#wait === "script") this.#timing.scriptMs += ms;
-    else if (this.#wait === "forward") this.#timing.forwardMs += ms;
-    else this.#addQuorumWait(ms, overdue);
+    const timing = this.#change();
+    if (this.#wait === "queue") timing.queueMs += ms;
+    else if (this.#wait === "script") timing.scriptMs += ms;
+    else if (this.#wait === "forward") timing.forwardMs += ms;
+    else this.#addQuorumWait(timing, ms, overdue);
   }
 
   onForwarded(to: NodeId): void {
-    this.#timing.forwardedTo = to;
+    this.#change().forwardedTo = to;
   }
 
   /** Replaces a part of the forwarding time with the timing that the coordinator has reported. */
   onForwardResponse(now: Instant, theirs: RequestTiming): void {
     this.account(now);
-    const timing = this.#timing;
+    const timing = this.#change();
     timing.forwardMs = Math.max(0, timing.forwardMs - totalMsOf(theirs)) + theirs.forwardMs;
     timing.queueMs += theirs.queueMs;
     timing.scriptMs += theirs.scriptMs;
     timing.diskMs += theirs.diskMs;
-    this.#addReplicaWait(theirs.replicaMs, theirs.replicas);
+    this.#addReplicaWait(timing, theirs.replicaMs, theirs.replicas);
   }
 
-  #addQuorumWait(ms: number, overdue: readonly NodeId[]): void {
+  /** Returns a copy to change, because a response may already have the current timing. */
+  #change(): Timing {
+    const { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo } = this.timing;
+    const timing = { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo };
+    return (this.timing = timing);
+  }
+
+  #addQuorumWait(timing: Timing, ms: number, overdue: readonly NodeId[]): void {
     const { self } = this.#env;
     const source = this.#env.inputSource();
     const nodes = overdue.length > 0 || source === undefined ? overdue : [source];
-    if (!nodes.includes(self)) return this.#addReplicaWait(ms, nodes);
-    const others = nodes.filter((node) => node !== self);
-    if (others.length === 0) this.#timing.diskMs += ms;
-    else this.#addReplicaWait(ms, others);
+    if (!nodes.includes(self)) this.#addReplicaWait(timing, ms, nodes);
+    else if (nodes.length === 1) timing.diskMs += ms;
+    else this.#addReplicaWait(timing, ms, nodes.toSpliced(nodes.indexOf(self), 1));
   }
 
-  #addReplicaWait(ms: number, replicas: readonly NodeId[]): void {
-    this.#timing.replicaMs += ms;
+  #addReplicaWait(timing: Timing, ms: number, replicas: readonly NodeId[]): void {
+    timing.replicaMs += ms;
     if (ms <= this.#longestReplicaMs) return;
     this.#longestReplicaMs = ms;
-    this.#timing.replicas = replicas;
+    timing.replicas = replicas;
   }
 }

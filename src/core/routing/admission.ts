@@ -27,46 +27,48 @@ import {
 } from "../protocol/requests.ts";
 import { commandBytes, isKeyCommand, laterBytes, mayFollow } from "../protocol/run.ts";
 import { formerPartitionOf, rulesOf, withBucketDefaults } from "../quorum/bucket-rules.ts";
-import type { CoordinatorEnv } from "../quorum/env.ts";
+import type { CoordinatorEnv, RowId } from "../quorum/env.ts";
 import { checkMoveFence, unknownCall } from "../commit-log/calls.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
-import { closedBucket, type ReplicaSet, resolveReplicaSet } from "../quorum/replica-set.ts";
+import { closedBucket, type ReplicaSet, type ReplicaSets } from "../quorum/replica-set.ts";
 import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import { RequestTimer } from "../quorum/request-timer.ts";
 import type { Capacity } from "./capacity.ts";
 
 export interface AdmissionEnv extends CoordinatorEnv {
   readonly capacity: Capacity;
+  readonly replicaSets: ReplicaSets;
 }
 
 export function admit(
   env: AdmissionEnv,
   now: Instant,
   received: ClientRequest,
+  rowId: RowId,
   forwarder: NodeId | undefined,
   forwarderDigest?: ForwarderDigest,
 ): AdmittedRequest | Failed {
   const { key, call, later } = received;
+  const layout = env.layout();
   const isInternal = received.forwarded && forwarder === undefined;
-  const former = formerPartitionOf(env.layout(), received);
-  const settings = isInternal || former !== undefined ? undefined : env.layout().catalogue.of(key);
-  const rules = rulesOf(env.layout(), received);
+  const former = formerPartitionOf(layout, received);
+  const settings = isInternal || former !== undefined ? undefined : layout.catalogue.of(key);
+  const rules = rulesOf(layout, received);
   // Rule L41: A token's grants cover keys, so a call must not find a reply about another key.
   const bound = call ? withCallId(received, boundToKeys(call, key, later)) : received;
   const request = settings === undefined ? bound : withBucketDefaults(bound, settings);
-  const partition = former ?? env.layout().partitioner.of(key);
+  const partition = former ?? rowId.partition;
   const bytes = commandBytes(request) + request.context.length + laterBytes(request);
   const timeoutMs = timeoutMsOf(request, env.config);
   const problem = env.capacity.check(now, bytes, timeoutMs) ?? checkLimits(env, request);
   if (problem !== undefined) return problem;
+  const mismatch = checkKind(layout, request, rules);
   // A node that still has the former kind of a bucket has it closed, so the caller retries.
-  const refusal = env.layout().catalogue.isClosed(key) ? closedBucket(key) : undefined;
-  const mismatch = checkKind(env.layout(), request, rules);
-  if (mismatch !== undefined) return refusal ?? mismatch;
+  if (mismatch !== undefined) return layout.catalogue.isClosed(key) ? closedBucket(key) : mismatch;
   const replicaSet =
     checkMoveFence(env, request) ??
-    checkClosed(env.layout(), request) ??
-    resolveReplicaSet(env.layout(), partition, request, rules, env);
+    checkClosed(layout, request) ??
+    env.replicaSets.of(layout, partition, request, rules);
   if ("kind" in replicaSet) return replicaSet;
   const context = contextOf(env, request);
   if (context !== undefined && "kind" in context) return context;
@@ -76,7 +78,7 @@ export function admit(
     received,
     laterCount: later.length && Math.max(0, Math.min(later.length, env.capacity.free - 1)),
     rules,
-    rowId: { partition, key },
+    rowId: former === undefined ? rowId : { partition, key },
     // Copied field by field for speed: after a spread, each further field makes the object grow.
     replicas: replicaSet.replicas,
     writeReplicas: replicaSet.writeReplicas,
@@ -104,7 +106,7 @@ export function admit(
  * sent a commit goes on in a closed bucket, because the move waits for it before the fence.
  */
 export function readmit(
-  env: CoordinatorEnv,
+  env: AdmissionEnv,
   { request, rules, rowId }: AdmittedRequest,
   hasWritten: boolean,
 ): ReplicaSet | Failed {
@@ -119,9 +121,7 @@ export function readmit(
   const goesOn = hasWritten && !layout.catalogue.isFenced(bucketOf(rowId.key));
   const refusal = goesOn ? undefined : checkClosed(layout, request);
   return (
-    checkMoveFence(env, request) ??
-    refusal ??
-    resolveReplicaSet(layout, partition, request, rules, env)
+    checkMoveFence(env, request) ?? refusal ?? env.replicaSets.of(layout, partition, request, rules)
   );
 }
 

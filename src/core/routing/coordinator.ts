@@ -2,11 +2,11 @@
  * The coordinator of client requests. It admits each request, starts an operation for it, and
  * passes the responses of other nodes to that operation.
  *
- *     routing/   admits a request, and chooses its operation by the kind of its bucket
- *     dynamo/    runs the requests of Dynamo buckets; begin with `put.ts` and `get.ts`
- *     log/       runs the requests of linearizable buckets
- *     plans/     computes the changes of a write, for both kinds
- *     reads/     reads from a quorum, for both kinds
+ *     routing/      admits a request, and chooses its operation by the kind of its bucket
+ *     dynamo/       runs the requests of Dynamo buckets; begin with `put.ts` and `get.ts`
+ *     commit-log/   runs the requests of linearizable buckets
+ *     plans/        computes the changes of a write, for both kinds
+ *     quorum/       counts the responses of replicas, and reads from a quorum, for both kinds
  */
 import { assert } from "../base/assert.ts";
 import type { BackgroundScheduler } from "../base/background-scheduler.ts";
@@ -59,7 +59,10 @@ import { OpenKeys } from "../plans/open-keys.ts";
 import type { Plan } from "../plans/plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "../plans/program-plan.ts";
 import { PlanQueues } from "../plans/plan-queues.ts";
-import { CoordinatorFastPath, FastRequest } from "../dynamo/fast-path.ts";
+import { GetOperation } from "../dynamo/get.ts";
+import { WriteOperation } from "../dynamo/write.ts";
+import { ReplicaLatencies } from "../quorum/replica-latencies.ts";
+import { ReplicaSets } from "../quorum/replica-set.ts";
 import {
   type AdmittedRequest,
   type CoordinatorOperation,
@@ -86,6 +89,8 @@ export interface CoordinatorDeps extends Omit<
   RouterEnv & SilenceEnv,
   | "fallbacks"
   | "hedges"
+  | "latencies"
+  | "replicaSets"
   | "isBusy"
   | "hasTooManyOpen"
   | "openCount"
@@ -137,12 +142,13 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly checkSpace: RouterEnv["checkSpace"];
   readonly scheduler: BackgroundScheduler;
   readonly capacity: Capacity;
+  readonly latencies: ReplicaLatencies = new ReplicaLatencies(this);
+  readonly replicaSets: ReplicaSets = new ReplicaSets(this);
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
   readonly turns: Turns = new Turns();
-  readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
-  readonly #fastPath: CoordinatorFastPath;
+  readonly #operations: IdTable<CoordinatorOperation>;
   readonly #router: RequestRouter = new RequestRouter(this);
   readonly #heldRequests: () => number;
   /**
@@ -182,17 +188,6 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     const start = deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000);
     this.#operations = new IdTable(start);
-    this.#fastPath = new CoordinatorFastPath(this, {
-      admit: (now, request, bytes, timeoutMs) => this.#admitFast(now, request, bytes, timeoutMs),
-      add: (fast) => {
-        this.#count(fast);
-        this.#operations.set(fast.id, fast);
-      },
-      replace: (operation) => {
-        this.#operations.take(operation.admitted.id);
-        this.#operations.set(operation.admitted.id, operation);
-      },
-    });
   }
 
   /** The number of open operations, including those that have responded and await late replicas. */
@@ -214,28 +209,37 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     return this.#operations.size > inFlightMax * 2 || this.#openBytes > inFlightBytesMax;
   }
 
-  /** Starts requests that arrived together. Plain gets and puts take the fast path. */
+  /** Starts requests that arrived together, in order. */
   requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
-    this.#fastPath.start(now, requests, (request) => this.request(now, request, undefined));
+    const rows = this.#prefetch(requests);
+    for (let at = 0; at < requests.length; at++) {
+      const request = requests[at]!;
+      if (!respondLocally(now, this, request)) this.request(now, request, rows[at]!, undefined);
+    }
   }
 
   /** Like `requestBatch`, for requests that peers have forwarded. */
   forwardedBatch(now: Instant, batch: readonly Forwarded[]): void {
-    const start = (request: ClientRequest, at: number): void =>
-      this.request(now, request, batch[at]!.from, batch[at]!.digest);
-    const [requests, forwarders] = [
-      batch.map(({ request }) => request),
-      batch.map(({ from }) => from),
-    ];
-    this.#fastPath.start(now, requests, start, forwarders);
+    const rows = this.#prefetch(batch.map(({ request }) => request));
+    for (const [at, { request, from, digest }] of batch.entries()) {
+      this.request(now, request, rows[at]!, from, digest);
+    }
+  }
+
+  #prefetch(requests: readonly ClientRequest[]): readonly RowId[] {
+    const { partitioner } = this.layout();
+    const rows = requests.map(({ key }) => ({ partition: partitioner.of(key), key }));
+    this.localReplica.prefetch(rows);
+    return rows;
   }
 
   /** Whether the local row alone decides a get without options. */
   isReadLocally(rowId: RowId): boolean {
     const { catalogue } = this.layout();
     if (catalogue.isClosed(rowId.key)) return false;
-    if (catalogue.rulesOf(rowId.key).isLinearizable) return isFinal(this, rowId);
-    return this.#fastPath.isReadQuorum(rowId) && isCurrent(this, rowId.partition);
+    const rules = catalogue.rulesOf(rowId.key);
+    if (rules.isLinearizable) return isFinal(this, rowId);
+    return GetOperation.isLocalQuorum(this, rowId, rules) && isCurrent(this, rowId.partition);
   }
 
   /** Runs a get for which `isReadLocally` holds. */
@@ -248,11 +252,11 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   request(
     now: Instant,
     request: ClientRequest,
+    rowId: RowId,
     forwarder: NodeId | undefined,
     digest?: ForwarderDigest,
   ): void {
-    if (forwarder === undefined && respondLocally(now, this, request)) return;
-    const admitted = admit(this, now, request, forwarder, digest);
+    const admitted = admit(this, now, request, rowId, forwarder, digest);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#router.operationFor(now, admitted, true);
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
@@ -317,7 +321,8 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
       Required<Pick<AdmittedRequest, "onOutcome">>,
   ): void {
     const { onOutcome } = own;
-    const checked = admit(this, now, { ...request, forwarded: true }, undefined);
+    const rowId = { partition: this.layout().partitioner.of(request.key), key: request.key };
+    const checked = admit(this, now, { ...request, forwarded: true }, rowId, undefined);
     if ("kind" in checked) return onOutcome(now, checked);
     const operation = this.#router.operationFor(
       now,
@@ -335,29 +340,12 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     this.#openBytes += span.bytes;
   }
 
-  #admitFast(
-    now: Instant,
-    request: ClientRequest,
-    bytes: number,
-    timeoutMs: number,
-  ): number | undefined {
-    if (checkLimits(this, request) !== undefined || this.hasTooManyOpen) return undefined;
-    if (!this.capacity.admits(now, timeoutMs) || !this.capacity.fits(bytes)) return undefined;
-    if (request.operation === "put" && this.scheduler.isStallingWrites(now)) return undefined;
-    return this.#operations.nextId();
-  }
-
-  /** Returns the operation with this ID. A request in the fast path is promoted to one. */
-  #operation(now: Instant, id: number): CoordinatorOperation | undefined {
-    const open = this.#operations.get(id);
-    return open instanceof FastRequest ? this.#fastPath.promote(now, open) : open;
-  }
-
   /** Held requests and the reads of writes can exceed the limit. Completed requests then end. */
   makeRoom(now: Instant): void {
     if (this.#operations.size + this.#heldRequests() < this.config.inFlightMax * 3) return;
     for (const id of this.#operations.ids()) {
-      if (this.#operations.get(id)?.hasResponded) this.#operation(now, id)!.stopWaiting(now);
+      const operation = this.#operations.get(id);
+      if (operation?.hasResponded) operation.stopWaiting(now);
     }
   }
 
@@ -371,10 +359,8 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
    */
   abandon(now: Instant, requests: ReadonlySet<number>): void {
     for (const id of this.#operations.ids()) {
-      const open = this.#operations.get(id);
-      if (open === undefined || open.hasResponded) continue;
-      if (open instanceof FastRequest && !requests.has(open.request.id)) continue;
-      const operation = this.#operation(now, id)!;
+      const operation = this.#operations.get(id);
+      if (operation === undefined || operation.hasResponded) continue;
       const { forwarder, request, onOutcome } = operation.admitted;
       if (onOutcome !== undefined) continue;
       if (forwarder === undefined && requests.has(request.id)) operation.abandon(now);
@@ -382,9 +368,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   onWriteAck(now: Instant, from: NodeId, id: number): void {
-    const open = this.#operations.get(id);
-    if (open instanceof FastRequest && open.isWrite) return this.#fastPath.onAck(now, from, open);
-    const operation = this.#operationOf(now, from, id);
+    const operation = this.#operationOf(from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.writeReplicas.indexOf(from);
     if (replica >= 0) operation.onWriteAck(now, replica);
@@ -392,21 +376,19 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   onConflictAck(now: Instant, from: NodeId, id: number, seen: CausalContext): void {
-    const operation = this.#operation(now, id);
+    const operation = this.#operations.get(id);
     if (operation instanceof PutOperation) operation.onConflict(seen);
     this.onWriteAck(now, from, id);
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
-    const open = this.#operations.get(id);
-    if (open instanceof FastRequest && !open.isWrite) return this.#fastPath.onAck(now, from, open);
-    const operation = this.#operationOf(now, from, id);
+    const operation = this.#operationOf(from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onDigestMatch(now, replica);
   }
 
   onReadResponse(now: Instant, from: NodeId, response: ReadResponse): void {
-    const operation = this.#operationOf(now, from, response.id);
+    const operation = this.#operationOf(from, response.id);
     if (operation === undefined) return;
     const replica = operation.admitted.replicas.indexOf(from);
     if (replica >= 0) operation.onReadResponse(now, replica, response);
@@ -414,7 +396,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
-    const operation = this.#operationOf(now, from, id);
+    const operation = this.#operationOf(from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.writeReplicas.indexOf(from);
     if (replica >= 0) operation.onRejected(now, replica, reason);
@@ -423,14 +405,14 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
 
   onPong(now: Instant, from: NodeId, id: number): void {
     if (this.silence.onPong(now, from, id)) return;
-    const operation = this.#operationOf(now, from, id);
+    const operation = this.#operationOf(from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onPong(now, replica);
   }
 
   onForwardResponse(now: Instant, from: NodeId, response: ForwardResponse): void {
     this.silence.onResponse(from);
-    const operation = this.#operation(now, response.id);
+    const operation = this.#operations.get(response.id);
     if (operation === undefined) return this.#dropLateReply(from);
     operation.onForwardResponse(now, from, response);
   }
@@ -439,12 +421,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   unacknowledgedSince(): ReadonlyMap<NodeId, Instant> {
     const oldest = new Map<NodeId, Instant>();
     for (const id of this.#operations.ids()) {
-      const open = this.#operations.get(id)!;
-      const { runsAt } = open instanceof FastRequest ? open : open.admitted;
-      const replicas =
-        open instanceof FastRequest ? open.route.replicas : open.admitted.writeReplicas;
-      const { unacknowledged } = open;
-      for (const [replica, node] of replicas.entries()) {
+      const { admitted, unacknowledged } = this.#operations.get(id)!;
+      const { runsAt, writeReplicas } = admitted;
+      for (const [replica, node] of writeReplicas.entries()) {
         if ((unacknowledged & (1 << replica)) === 0) continue;
         oldest.set(node, Math.min(oldest.get(node) ?? runsAt, runsAt));
       }
@@ -454,8 +433,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
 
   hasWritesOf(bucket: string): boolean {
     for (const id of this.#operations.ids()) {
-      const open = this.#operations.get(id)!;
-      const { key, operation } = (open instanceof FastRequest ? open : open.admitted).request;
+      const { key, operation } = this.#operations.get(id)!.admitted.request;
       if (!isReadOnly(operation) && bucketOf(key) === bucket) return true;
     }
     return false;
@@ -468,7 +446,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // One operation may close another, so look each one up again.
-    for (const id of this.#operations.ids()) this.#operation(now, id)?.onPeerLost(now, peer);
+    for (const id of this.#operations.ids()) this.#operations.get(id)?.onPeerLost(now, peer);
   }
 
   /**
@@ -476,7 +454,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
    */
   abortBefore(now: Instant, gcEpoch: number): void {
     for (const id of this.#operations.ids()) {
-      const operation = this.#operation(now, id);
+      const operation = this.#operations.get(id);
       if (operation !== undefined && operation.admitted.gcEpoch < gcEpoch) operation.expire(now);
     }
   }
@@ -489,7 +467,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   onLayout(now: Instant): void {
     const layout = this.layout();
     for (const id of this.#operations.ids()) {
-      const operation = this.#operation(now, id);
+      const operation = this.#operations.get(id);
       if (operation === undefined) continue;
       const { rowId, epoch } = operation.admitted;
       if (epoch === layout.epochOf(rowId.partition)) continue;
@@ -499,7 +477,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   restart(now: Instant, id: number, changes?: RequestChanges): void {
-    const before = this.#operation(now, id)!;
+    const before = this.#operations.get(id)!;
     const { request } = before.admitted;
     const hasWritten = before instanceof PutOperation && before.hasWritten;
     const replicaSet = readmit(this, before.admitted, hasWritten);
@@ -514,8 +492,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     if (changes?.isInDoubt) {
       admitted.request = withCallId(request, { ...request.call!, isResent: true });
     }
-    const successor = before.successor(admitted);
-    const operation = successor ?? this.#router.operationFor(now, admitted, false);
+    const operation = hasWritten
+      ? WriteOperation.continuing(before, admitted)
+      : this.#router.operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
     this.#openBytes += admitted.bytes;
     this.#operations.set(admitted.id, operation);
@@ -525,8 +504,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   close(id: number): void {
     const operation = this.#operations.take(id);
     assert(operation !== undefined, "operation {} was closed twice", id);
-    this.#openBytes -=
-      operation instanceof FastRequest ? operation.bytes : operation.admitted.bytes;
+    this.#openBytes -= operation.admitted.bytes;
   }
 
   onResponded(now: Instant, request: RequestSpan): void {
@@ -563,8 +541,8 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   /** Returns the operation for a response. Drops the response if its ID or sender is unexpected. */
-  #operationOf(now: Instant, from: NodeId, id: number): CoordinatorOperation | undefined {
-    const operation = this.#operation(now, id);
+  #operationOf(from: NodeId, id: number): CoordinatorOperation | undefined {
+    const operation = this.#operations.get(id);
     if (operation !== undefined) {
       const { writeReplicas } = operation.admitted;
       if (writeReplicas.includes(from) || operation.hasFallback(from)) return operation;
@@ -580,8 +558,8 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 }
 
-function planOf(operation: CoordinatorOperation | FastRequest | undefined): Plan | undefined {
-  const hasPlan = operation instanceof PutOperation || operation instanceof LinearizableOperation;
+function planOf(operation: CoordinatorOperation | undefined): Plan | undefined {
+  const hasPlan = operation instanceof WriteOperation || operation instanceof LinearizableOperation;
   const plan = hasPlan ? operation.plan : undefined;
   return plan instanceof UniquePlan ? plan.plan : plan;
 }

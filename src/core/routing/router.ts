@@ -15,6 +15,8 @@ import { GetOperation } from "../dynamo/get.ts";
 import { PutOperation } from "../dynamo/put.ts";
 import { QueryOperation } from "../dynamo/query.ts";
 import { RangeOperation } from "../dynamo/range.ts";
+import { SessionRead } from "../dynamo/session-read.ts";
+import { needsPlan, WriteOperation } from "../dynamo/write.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import type { LinearizableEnv } from "../commit-log/staged-commits.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
@@ -73,19 +75,18 @@ export class RequestRouter {
     const { request, rowId, readNeeded, needsIndex } = admitted;
     if (this.#shouldForward(now, admitted)) return new ForwardOperation(env, admitted);
     if (!isReadOnly(request.operation)) {
-      return (
-        this.#stall.check(now, admitted, isNew) ??
-        new PutOperation(env, admitted, {
-          plan: writePlanOf(env, admitted),
-          sent: undefined,
-          hasCommitted: false,
-        })
-      );
+      const stall = this.#stall.check(now, admitted, isNew);
+      if (stall !== undefined) return stall;
+      if (isNew && !needsPlan(env, admitted)) return new PutOperation(env, admitted);
+      const plan = writePlanOf(env, admitted);
+      return new WriteOperation(env, admitted, { plan, sent: undefined, hasCommitted: false });
     }
     if (readNeeded === 1 && env.mayBeBehind()) {
       return new WaitingRequest(env, admitted, laterLayout(env));
     }
-    if (request.operation === "get") return new GetOperation(env, admitted);
+    if (request.operation === "get") {
+      return request.session ? new SessionRead(env, admitted) : new GetOperation(env, admitted);
+    }
     if (request.operation === "range") return new RangeOperation(env, admitted);
     const hasChunks = needsIndex || (isCollectionQuery(request) && isLarge(now, env, rowId));
     return hasChunks ? new CollectionRead(env, admitted) : new QueryOperation(env, admitted);

@@ -47,8 +47,12 @@ const BOTH = [put(ONE, "x"), put(TWO, "y")];
 test("atomic batch: each replica gets one message and acknowledges once", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", batch(BOTH));
-  assert.equal(cluster.deliver({ kind: "read" }), 2, "each overwritten key is prepared");
-  cluster.deliver({ kind: "digest-match" });
+  const reads = cluster.transit.map(({ message }) => {
+    return message.kind === "request-batch" && message.requests.map(({ kind }) => kind);
+  });
+  assert.deepEqual(reads, [["read", "read"]], "one frame prepares each overwritten key");
+  cluster.deliver({ kind: "request-batch" });
+  cluster.deliver({ kind: "ack-batch" });
   assert.equal(cluster.deliver(), 2);
   cluster.complete();
   assert.equal(cluster.deliver({ kind: "write-ack" }), 2);

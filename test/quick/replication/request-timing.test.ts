@@ -7,10 +7,9 @@ import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small
 
 const PUT = { operation: "put", value: bytesOf("v") } as const;
 
-/** Two plain requests take the fast path, and one takes an operation. */
 const PATHS = {
-  "an operation": [PUT],
-  "the fast path": [PUT, { ...PUT, key: keyOf("default", "k") }],
+  "a single put": [PUT],
+  "a put in a batch": [PUT, { ...PUT, key: keyOf("default", "k") }],
 };
 
 function assertTiming(cluster: SmallCluster, id: number, expected: object): void {

@@ -39,7 +39,8 @@ test("sim plan: --duration sets the duration of the fault phase", () => {
 test("sim plan: an injected bug stays active until it is removed", () => {
   const plan = { ...AS_DRAWN, injected: "newest-only", durationMs: 10_000 };
   const undo = injectBug(plan);
-  const failing = [1, 2, 3, 4].find((seed) => checkedRun(seed, plan).verdict === "safety");
+  const seeds = Array.from({ length: 30 }, (_, index) => index + 9);
+  const failing = seeds.find((seed) => checkedRun(seed, plan).verdict === "safety");
   undo();
   assert.ok(failing !== undefined, "no run found the bug");
   assert.equal(checkedRun(failing, plan).verdict, "ok");

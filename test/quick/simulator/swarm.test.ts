@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { CoordinatorFastPath } from "#src/core/dynamo/fast-path.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { describeRun, drawRun, withModel } from "../../support/simulator/runner/swarm.ts";
 import { RandomWorkload } from "../../support/simulator/runner/workload.ts";
@@ -66,15 +66,16 @@ test("swarm: adding options does not change a seed's existing draws", () => {
   for (const line of PINNED) assert.ok(lines.has(line), `seed 7 no longer draws ${line}`);
 });
 
-test("swarm: many seeds reach the fast path", (t) => {
-  const { mock } = t.mock.method(CoordinatorFastPath.prototype, "onAck");
+test("swarm: many seeds give a node several requests at once", (t) => {
+  const { mock } = t.mock.method(Coordinator.prototype, "requestBatch");
+  const hasBatch = (): boolean => (mock.calls.at(-1)?.arguments[1].length ?? 0) > 1;
   let reaching = 0;
   for (let seed = 1; seed <= 20; seed++) {
     mock.resetCalls();
     const { simulation, workload } = withModel(drawRun(seed));
     const sim = new Simulation(simulation);
     new RandomWorkload(sim, new Random(seed), workload).start();
-    if (sim.runUntil(() => mock.callCount() > 0, { within: 3_000 })) reaching++;
+    if (sim.runUntil(hasBatch, { within: 3_000 })) reaching++;
   }
   assert.ok(reaching >= 10, `${reaching} of 20 seeds`);
 });

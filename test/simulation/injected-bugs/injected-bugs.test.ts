@@ -36,7 +36,6 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "local-quorum-reads-one": 4,
   "move-misses-writes": 4,
   "pop-without-claim": 5,
-  "promoted-get-counts-sent": 9,
   "range-short-read": 3,
   "read-quorum-ignored": 4,
   "repair-ignored": 4,

@@ -97,19 +97,6 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#queryForRepair(now);
   }
 
-  /** Like `start`, for a read whose queries were already sent. The last two are bitmasks. */
-  protected resumeWith(local: T, acked: number, awaited: number): void {
-    const { replicas } = this.admitted;
-    this.#local = local;
-    this.#queried = (acked | awaited) & ~(1 << this.#self);
-    for (let replica = 0; replica < replicas.length; replica++) {
-      if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
-      else if (this.#canQuery(replica) && !this.env.liveness.isConnected(replicas[replica]!)) {
-        this.tracker.reject(replica);
-      }
-    }
-  }
-
   /** Whether a replica may still count once it is refilled. Call `speculate` again to retry it. */
   get isWaitingForRefill(): boolean {
     return (this.#refilling & ~(this.tracker.acked | this.tracker.failed)) !== 0;
@@ -133,7 +120,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   /** Sends a hedge to the cheapest remaining replica, if the budget allows it. */
   hedge(now: Instant): void {
-    const replica = this.#cheapest(this.tracker.counted);
+    const replica = this.#cheapest(now, this.tracker.counted);
     if (replica < 0 || !this.env.hedges.take()) return;
     const { replicas, rowId } = this.admitted;
     this.#hedge = replica;
@@ -382,7 +369,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     for (;;) {
       const lacking = this.tracker.lacking(this.#waiting);
       if (lacking === 0) return true;
-      const replica = this.#cheapest(lacking);
+      const replica = this.#cheapest(now, lacking);
       if (replica < 0) return false;
       this.#query(now, replica);
     }
@@ -420,14 +407,14 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     return this.#queried & ~(this.tracker.acked | this.tracker.failed);
   }
 
-  #cheapest(candidates: number): number {
+  #cheapest(now: Instant, candidates: number): number {
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
       if (!this.#canQuery(replica) || (candidates & ~this.#refilling & (1 << replica)) === 0) {
         continue;
       }
-      const cost = this.env.liveness.cost(this.admitted.replicas[replica]!);
+      const cost = this.env.latencies.costOf(now, this.admitted.replicas[replica]!);
       if (cost < bestCost) {
         best = replica;
         bestCost = cost;
@@ -458,11 +445,8 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   #onReply(now: Instant, replica: number): void {
     if (!this.tracker.isPending(replica)) return;
-    const { liveness, effects } = this.env;
     const peer = this.admitted.replicas[replica]!;
-    const elapsedMs = now - this.#queriedAtOf(replica);
-    liveness.onRead(peer, elapsedMs);
-    effects.emit({ kind: "replica-responded", peer, phase: "read", elapsedMs });
+    this.env.latencies.onResponse(now, peer, "read", now - this.#queriedAtOf(replica));
   }
 
   #queriedAtOf(replica: number): Instant {

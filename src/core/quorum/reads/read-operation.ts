@@ -38,7 +38,7 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
     this.admitted.timer.begin(now, "replicas");
     this.env.hedges.deposit();
     this.quorumRead.start(now);
-    this.awaitReplicas(now, now);
+    this.#awaitReplicas(now);
     this.proceed(now);
   }
 
@@ -167,16 +167,11 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
     this.respond(now, failed(code, detail, counts));
   }
 
-  /** Sets the time of the first hedge or speculative read for the queries sent at `sentAt`. */
-  protected awaitReplicas(now: Instant, sentAt: Instant): void {
-    const hedgeAt = sentAt + hedgeDelayMs(this.env, this.quorumRead.pendingP95Ms());
-    const at = Math.min(hedgeAt, this.admitted.deadlineAt);
-    this.env.deadlines.set(this.deadline, Math.max(now, at));
+  /** Sets the time of the first hedge or speculative read. */
+  #awaitReplicas(now: Instant): void {
+    const { config, hedges, deadlines } = this.env;
+    const p95Ms = hedges.isDisabled ? Infinity : this.quorumRead.pendingP95Ms();
+    const delayMs = Math.min(Math.max(p95Ms, HEDGE_DELAY_MS_MIN), config.speculativeReadDelayMs);
+    deadlines.set(this.deadline, Math.max(now, Math.min(now + delayMs, this.admitted.deadlineAt)));
   }
-}
-
-/** Returns the delay before the first hedge or speculative read. */
-export function hedgeDelayMs({ config, hedges }: CoordinatorEnv, p95Ms: number): number {
-  if (hedges.isDisabled) return config.speculativeReadDelayMs;
-  return Math.min(Math.max(p95Ms, HEDGE_DELAY_MS_MIN), config.speculativeReadDelayMs);
 }

@@ -11,7 +11,7 @@ import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
-import { FAST_PATH_BUGS } from "./fast-path-bugs.ts";
+import { BATCH_ACK_BUGS } from "./batch-ack-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { INDEX_BUGS } from "./index-bugs.ts";
@@ -43,7 +43,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...TOMBSTONE_GC_BUGS,
   ...MERGE_BUGS,
   ...QUORUM_BUGS,
-  ...FAST_PATH_BUGS,
+  ...BATCH_ACK_BUGS,
   ...WRITE_PATH_BUGS,
   ...UPDATE_BUGS,
   ...RANGE_BUGS,

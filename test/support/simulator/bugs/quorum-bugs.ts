@@ -6,7 +6,7 @@ import { Coordinator } from "#src/core/routing/coordinator.ts";
 import { QuorumRead } from "#src/core/quorum/reads/quorum-read.ts";
 import type { RecordRead } from "#src/core/quorum/reads/record-read.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "#src/core/quorum/operation.ts";
-import { DynamoWrite } from "#src/core/dynamo/write.ts";
+import { PutOperation } from "#src/core/dynamo/put.ts";
 import { QuorumTracker } from "#src/core/quorum/quorum.ts";
 import { SessionRead, WriteBack } from "#src/core/dynamo/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -46,10 +46,10 @@ function duplicateAcksCounted(): Undo {
 /** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
   return patchMethod(
-    DynamoWrite.prototype,
+    PutOperation.prototype,
     "start",
     (original) =>
-      function (this: DynamoWrite, now) {
+      function (this: PutOperation, now) {
         original.call(this, now);
         const { admitted, env } = this as unknown as OperationInternals;
         if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));

@@ -57,9 +57,9 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
 
 function replaceLevel(name: "r" | "w", level: Level, replacement: Level): Undo {
   return patchMethod(Coordinator.prototype, "request", (original) => {
-    return function (this: Coordinator, now, request, forwarder) {
+    return function (this: Coordinator, now, request, ...rest) {
       const isMatch = request[name] === level;
-      original.call(this, now, isMatch ? { ...request, [name]: replacement } : request, forwarder);
+      original.call(this, now, isMatch ? { ...request, [name]: replacement } : request, ...rest);
     };
   });
 }

@@ -124,8 +124,8 @@ function ttlInSeconds(): Undo {
     Coordinator.prototype,
     "request",
     (original) =>
-      function (this: Coordinator, now, request, requester) {
-        original.call(this, now, { ...request, ttlMs: request.ttlMs * 1_000 }, requester);
+      function (this: Coordinator, now, request, ...rest) {
+        original.call(this, now, { ...request, ttlMs: request.ttlMs * 1_000 }, ...rest);
       },
   );
 }

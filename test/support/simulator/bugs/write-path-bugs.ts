@@ -42,11 +42,10 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       checker: "sequences",
       apply: () =>
         patchMethod(Coordinator.prototype, "request", (original) => {
-          return function (this: Coordinator, now, request, forwarder, digest) {
-            const partition = this.layout().partitioner.of(request.key);
-            const own = digest && this.localReplica.digest(partition, request.key);
+          return function (this: Coordinator, now, request, row, forwarder, digest) {
+            const own = digest && this.localReplica.digest(row.partition, row.key);
             const forged = digest && own !== DAMAGED ? { ...digest, ...own } : digest;
-            original.call(this, now, request, forwarder, forged);
+            original.call(this, now, request, row, forwarder, forged);
           };
         }),
       provoke: onLaggingCoordinators,

@@ -115,7 +115,7 @@ export class RegionOutage {
         if (region !== sim.regionOf(from)) crossings.get(event.key)?.push(region);
       },
     });
-    // Two writes at once can take the fast path.
+    // Two writes at once can share their frames.
     const put = (name: string, value: string): ClientOperation =>
       this.#client.put(name, value, { ...LOCAL, node });
     const puts = names.map((name) => put(name, name));

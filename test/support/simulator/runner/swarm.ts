@@ -161,8 +161,8 @@ export function withDefaultSettings(options: RunOptions, nodeCount?: number): Ru
 }
 
 /**
- * Gives nodes their requests and disk completions in batches, as under load. Only a batch of
- * several requests takes the fast path, so the clients send in bursts, and mostly plain requests.
+ * Gives nodes their requests and disk completions in batches, as under load. The clients send in
+ * bursts, and mostly plain requests, which then share their frames.
  */
 export function withBatching(options: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = options;

@@ -1,4 +1,4 @@
-/** Tests requests that reach a node together: their frames, and every way out of the fast path. */
+/** Tests requests that reach a node together: their shared frames, and their failures. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
@@ -32,7 +32,7 @@ function transitOf(cluster: SmallCluster): string[] {
   return cluster.transit.map(({ from, to, message }) => `${from}>${to} ${message.kind}`);
 }
 
-test("fast path: puts share one frame and one acknowledgment per replica", () => {
+test("batches: puts share one frame and one acknowledgment per replica", () => {
   const cluster = new SmallCluster();
   const ids = cluster.submitAll("a", [put(X, "1"), put(Y, "2"), put(X, "3")]);
   assert.deepEqual(transitOf(cluster), ["a>b request-batch", "a>c request-batch"]);
@@ -49,7 +49,7 @@ test("fast path: puts share one frame and one acknowledgment per replica", () =>
   cluster.finish();
 });
 
-test("fast path: a get returns what it would return alone", () => {
+test("batches: a get returns what it would return alone", () => {
   const cluster = new SmallCluster();
   const [absent, deleted, expired, siblings] = ["absent", "deleted", "expired", "siblings"].map(
     (name) => keyOf("default", name),
@@ -73,7 +73,7 @@ test("fast path: a get returns what it would return alone", () => {
   cluster.finish();
 });
 
-test("fast path: a get that finds a newer record returns it and repairs the local row", () => {
+test("batches: a get that finds a newer record returns it and repairs the local row", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "old", { key: X });
   cluster.putWithoutA("new", X);
@@ -85,7 +85,7 @@ test("fast path: a get that finds a newer record returns it and repairs the loca
   cluster.finish();
 });
 
-test("fast path: gets move to another replica if theirs is slow or lost", () => {
+test("batches: gets move to another replica if theirs is slow or lost", () => {
   for (const isLost of [false, true]) {
     const cluster = new SmallCluster();
     cluster.put("a", "1", { key: X });
@@ -98,7 +98,7 @@ test("fast path: gets move to another replica if theirs is slow or lost", () => 
   }
 });
 
-test("fast path: a replica that misses puts gets hints, even after the response", () => {
+test("batches: a replica that misses puts gets hints, even after the response", () => {
   for (const fault of ["lost", "silent", "full"]) {
     const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
     const cluster = new SmallCluster({ config: { hintBytesMax, hintBytesPerTargetMax } });
@@ -116,7 +116,7 @@ test("fast path: a replica that misses puts gets hints, even after the response"
   }
 });
 
-test("fast path: puts without a quorum end with an unknown outcome", () => {
+test("batches: puts without a quorum end with an unknown outcome", () => {
   const cluster = new SmallCluster();
   const ids = cluster.submitAll("a", [put(X, "1"), { ...put(Y, "2"), timeoutMs: 300 }]);
   cluster.drop();
@@ -127,7 +127,7 @@ test("fast path: puts without a quorum end with an unknown outcome", () => {
   assert.deepEqual(kindsOf(cluster, ids), ["OUTCOME_UNKNOWN", "OUTCOME_UNKNOWN"]);
 });
 
-test("fast path: abandoned gets free their capacity at once", () => {
+test("batches: abandoned gets free their capacity at once", () => {
   const cluster = new SmallCluster();
   const [abandoned, wanted] = cluster.submitAll("a", [get(X), get(Y)]);
   cluster.at("a").node.abandon(cluster.now, new Set([abandoned!]));
@@ -137,7 +137,7 @@ test("fast path: abandoned gets free their capacity at once", () => {
   cluster.finish();
 });
 
-test("fast path: other requests run in order with those around them", () => {
+test("batches: other requests run in order with those around them", () => {
   const cluster = new SmallCluster();
   const large = { ...put(X, "2"), value: new Uint8Array(20_000) };
   const invalid = { ...put(Y, "1"), ttlMs: -1 };
@@ -148,7 +148,7 @@ test("fast path: other requests run in order with those around them", () => {
   cluster.finish();
 });
 
-test("fast path: a promoted put counts fallbacks only if its bucket has sloppy quorums", () => {
+test("batches: a put counts fallbacks only if its bucket has sloppy quorums", () => {
   const cluster = new SmallCluster({
     others: 2,
     catalogue: new Catalogue([["strict", { kind: "dynamo", quorums: "strict" }]]),
