@@ -151,13 +151,15 @@ export class PrepareReads {
       this.#onEnded(at);
     };
     const part = this.#partOf(now, key.key, collection === undefined && key.row() === DAMAGED);
-    // Rows that have lost writes, or that contradict each other, need a sync in any case.
-    const hasAgreedChunks = (): boolean =>
-      generationOf(collection) === 0 && this.isAgreed() && !key.hasUnmarkedChunks();
     const read: RowRead | ChunksRead = collection
-      ? new ChunksRead(env, part, onRead, hasAgreedChunks)
+      ? new ChunksRead(env, part, onRead, () => this.#hasAgreedChunks(key, collection))
       : new RowRead(env, part, new this.#KeyRead(env, part), key.open, !this.needsQuorum, onRead);
     this.#run(now, read);
+  }
+
+  /** Rows that have lost writes, or that contradict each other, need a sync in any case. */
+  #hasAgreedChunks(key: PreparedKey, collection: LocalCollection): boolean {
+    return generationOf(collection) === 0 && this.isAgreed() && !key.hasUnmarkedChunks();
   }
 
   #readPage(now: Instant, range: PreparedRange): void {
