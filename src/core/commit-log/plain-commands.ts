@@ -2,18 +2,16 @@
  * Runs a get or a put on the leader's own row, without a prepare and without a view. A row that has
  * one value is not even decoded. For anything unusual, the command needs its plan.
  *
- * The first three functions serve the first command of a request (`linearizable.ts`), and the
- * others also serve its later commands (`later-commands.ts`).
+ * `tryDirectPut` and `runPlain` serve the first command of a request (`linearizable.ts`).
+ * `plainGet` and `plainPut` also serve its later commands (`later-commands.ts`).
  */
-import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import { nextTime } from "../model/causality/register.ts";
-import { sealContext } from "../model/causality/sealed-context.ts";
-import { identityOf, onlyValueOf } from "../model/causality/simple-overwrite.ts";
+import { onlyValueOf } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
-import { versionOfDot } from "../model/crdt/key-version.ts";
+import type { WrittenRows } from "../protocol/messages.ts";
 import type { CoreReceipt, Outcome } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { OverwriteChange, type RowChange } from "../protocol/row-change.ts";
@@ -49,12 +47,15 @@ export function tryDirectPut(now: Instant, put: DirectPut): boolean {
   if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
   const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
     if (put.hasResponded) return;
-    put.finish(at, encodedPutOutcome(env, request, delta!, receiptOf(put, token, 1, 1)));
+    put.finish(
+      at,
+      encodedPutOutcome(env, request, (rows as WrittenRows).delta, receiptOf(put, token, 1, 1)),
+    );
   });
   const version = createVersion(env, request, rowId);
-  const delta = version && storeVersion(env, rowId, version, write);
+  const rows = version && storeVersion(env, rowId, version, write);
   // After a rejection by a full disk, the plan finds out why the put must fail.
-  if (delta === undefined || env.localReplica.wasRejected) return false;
+  if (typeof rows !== "object" || env.localReplica.wasRejected) return false;
   const token = term.takeDirectToken();
   env.logs.direct.onStored(write);
   return true;
@@ -150,11 +151,9 @@ export function plainPutOutcome(
   change: RowChange,
   receipt: CoreReceipt,
 ): Outcome {
-  if (put.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  if (change.overwrite === undefined) return storedOutcome(env, put, change.delta, receipt);
-  const { dot, context: entries } = identityOf(change.overwrite.record);
-  const context = sealContext(env.secret, put.key, entries);
-  return { kind: "stored", context, receipt, version: versionOfDot(dot) };
+  return change.overwrite === undefined
+    ? storedOutcome(env, put, change.delta, receipt)
+    : encodedPutOutcome(env, put, change.overwrite.record, receipt);
 }
 
 /** Whether the plan of a put would check nothing, and has no open write of its key to follow. */

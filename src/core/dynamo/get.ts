@@ -11,6 +11,9 @@
  */
 import type { Instant } from "../base/instant.ts";
 import type { BucketRules } from "../model/buckets/catalogue.ts";
+import type { Sibling } from "../model/causality/register.ts";
+import { identityOf, onlyValueOf } from "../model/causality/simple-overwrite.ts";
+import { type KeyVersion, versionOfDot } from "../model/crdt/key-version.ts";
 import type { Key } from "../model/keys/key.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { hintRead } from "../protocol/messages.ts";
@@ -21,6 +24,7 @@ import { type AdmittedRequest, remainingMs } from "../quorum/operation.ts";
 import { ReadOperation } from "../quorum/reads/read-operation.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
 import { RecordRead, ReplicaRecord } from "../quorum/reads/record-read.ts";
+import { DAMAGED } from "../storage/engine.ts";
 import type { DynamoEnv } from "./env.ts";
 
 const PLAIN_GET = clientRequest({ operation: "get", key: "" as Key });
@@ -101,17 +105,6 @@ export class GetOperation extends ReadOperation<ReplicaRecord> {
     super(env, admitted, new DynamoRead(env, admitted));
   }
 
-  /**
-   * Step 1 with R = 1, as in an embedded store: the local row is the whole quorum. There is nothing
-   * to ask, merge or repair, so the caller may read that row at once (`routing/local-get.ts`).
-   */
-  static isLocalQuorum(env: DynamoEnv, { partition, key }: RowId, rules: BucketRules): boolean {
-    const layout = env.layout();
-    const set = env.replicaSets.of(layout, partition, PLAIN_GET, rules);
-    if ("kind" in set || set.readNeeded > 1 || !set.replicas.includes(env.self)) return false;
-    return layout.catalogue.of(key)?.r === undefined && !env.liveness.isDegraded(env.self);
-  }
-
   /** R nodes have responded. `stored` is a bitmask of the replicas that have the merged record. */
   protected succeed(now: Instant, merged: ReplicaRecord, stored: number): void {
     const { env, admitted, quorumRead } = this;
@@ -127,5 +120,62 @@ export class GetOperation extends ReadOperation<ReplicaRecord> {
     // Step 4: Each replica that has returned less gets the merged record, even if it responds late.
     // A repair creates no version, so it is safe to lose, delay or repeat it.
     quorumRead.startReadRepair(now, 0);
+  }
+
+  /** Whether R is 1 and this node is a replica, as in an embedded store. */
+  static isLocalQuorum(env: DynamoEnv, { partition, key }: RowId, rules: BucketRules): boolean {
+    const layout = env.layout();
+    const set = env.replicaSets.of(layout, partition, PLAIN_GET, rules);
+    if ("kind" in set || set.readNeeded > 1 || !set.replicas.includes(env.self)) return false;
+    return layout.catalogue.of(key)?.r === undefined && !env.liveness.isDegraded(env.self);
+  }
+
+  /**
+   * A get whose quorum is the local row has nothing to ask, merge or repair. A caller in this
+   * process therefore gets that row at once. The result is null if there is no row, and undefined
+   * if the get needs the steps above, for example because the row has siblings.
+   */
+  static fromLocalRow(
+    now: Instant,
+    env: CoordinatorEnv,
+    { partition, key }: RowId,
+  ): OnlyValue | null | undefined {
+    const record = env.localReplica.recordBytes(partition, key);
+    if (record === DAMAGED) return undefined;
+    // Rule L19: An expired value needs an operation, which may have to delete it first.
+    const only = record && onlyValueOf(record, env.wall.ms);
+    if (record !== undefined && only === undefined) return undefined;
+    env.sizeLimits.onUse(now, key);
+    env.effects.emit({
+      kind: "request-finished",
+      operation: "get",
+      key,
+      outcome: only === undefined ? "not-found" : "found",
+      elapsedMs: 0,
+      needed: 1,
+      replicaCount: env.layout().owners(partition).length,
+      isForwarded: false,
+      traceparent: "",
+    });
+    return only === undefined ? null : new OnlyValue(only, record!);
+  }
+}
+
+/** A row with one value. Most callers do not ask for its version. */
+class OnlyValue {
+  readonly only: Sibling;
+  readonly record: Uint8Array;
+
+  constructor(only: Sibling, record: Uint8Array) {
+    this.only = only;
+    this.record = record;
+  }
+
+  get value(): Uint8Array {
+    return this.only.value;
+  }
+
+  get version(): KeyVersion {
+    return versionOfDot(identityOf(this.record).dot);
   }
 }

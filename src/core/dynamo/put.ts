@@ -8,14 +8,18 @@
  * no agreement, and two concurrent puts become siblings.
  *
  * This class runs a put that simply replaces the key's value. A write that depends on more than the
- * local row, such as a delete or a put with a context, first needs a plan. `write.ts` extends this
- * class for those, and continues a put that meets a conflict or a new layout.
+ * local row, such as a delete or a put with a context, gets its version from a plan. `write.ts`
+ * extends this class for those, and continues a put that meets a conflict or a new layout.
  */
 import type { Instant } from "../base/instant.ts";
 import { type CausalContext, EMPTY_CONTEXT, joinContexts } from "../model/causality/context.ts";
 import type { NodeId } from "../model/node-id.ts";
-import { createVersion, encodedPutOutcome, storeVersion } from "../plans/plain-put.ts";
-import { NO_ROWS, type WrittenRows } from "../protocol/messages.ts";
+import {
+  createVersion,
+  encodedPutOutcome,
+  type NewVersion,
+  storeVersion,
+} from "../plans/plain-put.ts";
 import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
 import { connectedReplicas, reachableNodes } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
@@ -51,22 +55,30 @@ export class PutOperation extends CoordinatorOperation {
     // Step 1: The version has a new dot of this node, and the context of the versions that it
     // replaces. These two are the paper's vector clock.
     const version = createVersion(env, request, rowId);
+    const rows = version && this.store(version);
 
-    // Step 2: The local row comes first, because the next version of the key follows from it. The
-    // disk acknowledges it like any other replica, so it counts toward W only once it is durable.
-    const delta = version && storeVersion(env, rowId, version, { to: env.self, id });
-
-    // A damaged row or a large collection needs a plan, which every restarted put gets.
-    if (delta === undefined) return env.restart(now, id);
-    this.replicate(now, { key: rowId.key, delta, more: NO_ROWS }, connected);
+    // A damaged row or a large collection needs a plan. The router gives one to a restarted put.
+    if (typeof rows !== "object") return env.restart(now, id);
+    this.sender.begin(now, rows);
+    // So does a put that a full disk has rejected, because the next plans of its key must see it.
+    if (env.localReplica.wasRejected) return env.restart(now, id);
+    this.replicate(now, connected);
     this.decide(now);
   }
 
+  /**
+   * Step 2: The local row comes first, because the next version of the key follows from it. The
+   * disk acknowledges it like any other replica, so it counts toward W only once it is durable.
+   */
+  protected store(version: NewVersion): ReturnType<typeof storeVersion> {
+    const { env, admitted } = this;
+    return storeVersion(env, admitted.rowId, version, { to: env.self, id: admitted.id });
+  }
+
   /** Step 3: Every replica gets the version. W decides only when the client gets its response. */
-  protected replicate(now: Instant, rows: WrittenRows, connected: number): void {
+  protected replicate(now: Instant, connected: number): void {
     const { env, admitted, sender } = this;
     admitted.timer.begin(now, "replicas");
-    sender.begin(now, rows);
     for (let replica = 0; replica < admitted.writeReplicas.length; replica++) {
       if (admitted.writeReplicas[replica] === env.self) continue;
       if ((connected & (1 << replica)) !== 0) sender.send(replica);
@@ -201,7 +213,7 @@ export class PutOperation extends CoordinatorOperation {
 
   /** Ends a write that cannot restart under a new layout, and returns the failure to report. */
   abort(_now: Instant, failure: Failed): Failed {
-    return this.hasWritten ? { ...failure, code: "OUTCOME_UNKNOWN" } : failure;
+    return this.hasWritten ? incomplete(failure) : failure;
   }
 
   expire(now: Instant): void {
@@ -247,4 +259,9 @@ export class PutOperation extends CoordinatorOperation {
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+export function incomplete(failure: Failed): Failed {
+  const detail = `the write was stored but not completed, so repeat it: ${failure.detail}`;
+  return failed("OUTCOME_UNKNOWN", detail, failure);
 }

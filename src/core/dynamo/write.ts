@@ -23,7 +23,7 @@ import { damagedRow, noVersion } from "../plans/local-rows.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
 import { PreparedKeys } from "../plans/prepare.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
-import { inlineFirst, type RejectReason, type RowDelta, rowsOf } from "../protocol/messages.ts";
+import { inlineFirst, rowsOf, type WrittenRows } from "../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
 import { connectedReplicas } from "../quorum/fallback-selector.ts";
@@ -31,7 +31,7 @@ import type { AdmittedRequest } from "../quorum/operation.ts";
 import { meetsBucketLevel } from "../quorum/replica-set.ts";
 import type { DynamoEnv } from "./env.ts";
 import { DynamoRead } from "./get.ts";
-import { PutOperation } from "./put.ts";
+import { incomplete, PutOperation } from "./put.ts";
 
 /**
  * A replica stores a commit in one turn, because no log could complete it after a crash. That turn
@@ -44,7 +44,7 @@ const TTL_RULE = "a change of a TTL needs as many replicas as the write level of
 export interface WriteProgress {
   readonly plan: Plan;
   /** The commit that is being replicated, and its encoded rows. */
-  sent: { readonly commit: Commit; readonly rows: readonly RowDelta[] } | undefined;
+  sent: { readonly commit: Commit; readonly rows: WrittenRows } | undefined;
   /** Whether W nodes have stored an earlier commit of the request. */
   hasCommitted: boolean;
 }
@@ -115,43 +115,42 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     if (isPrepared) this.#runPlan(now);
   }
 
+  /** The plan is step 1 of this write. */
   #runPlan(now: Instant): void {
-    const { env, admitted } = this;
     const commit = this.plan.run(now, this);
     if (commit === undefined) return;
     if (commit.kind !== "commit") return this.finish(now, commit);
-    // Nothing is stored yet, so this is the last moment at which the write can fail definitely.
     const problem = this.#checkCommit(commit);
     if (problem !== undefined) return this.finish(now, problem);
-    const waiter = { to: env.self, id: admitted.id };
-    const rows = env.localReplica.storeRows(admitted.rowId.partition, commit.changes, waiter);
+    const rows = this.store(commit.changes);
     if (typeof rows === "string") this.#onLocalRefusal(now, commit, rows);
     else this.#send(now, commit, rows, true);
   }
 
   /** This node must know its own dots. A delete has none, so the other replicas can store it. */
-  #onLocalRefusal(now: Instant, commit: Commit, reason: RejectReason): void {
+  #onLocalRefusal(now: Instant, commit: Commit, reason: string): void {
     const { env } = this;
     if (commit.changes.some(({ isMinted }) => isMinted)) {
       return this.finish(now, reason === "damaged" ? damagedRow(env) : noVersion(env, false));
     }
     const rows = commit.changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }));
-    this.#send(now, commit, rows, false);
+    this.#send(now, commit, inlineFirst(rows), false);
   }
 
   /** Sends the rows again without checking limits, because replicas may already have their dots. */
-  #resend(now: Instant, commit: Commit, rows: readonly RowDelta[]): void {
+  #resend(now: Instant, commit: Commit, rows: WrittenRows): void {
     const { localReplica, self } = this.env;
     const { rowId, id, writeReplicas } = this.admitted;
     const stamp = this.env.journals.stampOf(now, this.admitted.startedAt);
     const isStored =
       writeReplicas.includes(self) &&
-      localReplica.receiveRows(rowId.partition, rows, { to: self, id, stamp }) === undefined;
+      localReplica.receiveRows(rowId.partition, rowsOf(rows), { to: self, id, stamp }) ===
+        undefined;
     this.#send(now, commit, rows, isStored);
   }
 
   /** `isStored` is false if the local rows lack the commit. */
-  #send(now: Instant, commit: Commit, rows: readonly RowDelta[], isStored: boolean): void {
+  #send(now: Instant, commit: Commit, rows: WrittenRows, isStored: boolean): void {
     const { env, admitted } = this;
     // The next plan can run before the disk's completion arrives.
     if (env.localReplica.wasRejected) this.#onUnstored(commit);
@@ -159,7 +158,8 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     this.keys.onCommitted(commit.changes);
     const self = isStored ? -1 : admitted.writeReplicas.indexOf(env.self);
     if (self >= 0) this.sender.tracker.reject(self);
-    this.replicate(now, inlineFirst(rows), this.#connected);
+    this.sender.begin(now, rows);
+    this.replicate(now, this.#connected);
     this.plan.onCommitted?.(now);
     this.decide(now);
   }
@@ -219,8 +219,8 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
   }
 
   override abort(now: Instant, failure: Failed): Failed {
-    const isSent = this.#progress.sent !== undefined;
-    return this.#end(now, isSent ? super.abort(now, failure) : failure) as Failed;
+    const isFirstSent = this.hasWritten && !this.#progress.hasCommitted;
+    return this.#end(now, isFirstSent ? incomplete(failure) : failure) as Failed;
   }
 
   protected override respond(now: Instant, outcome: Outcome): void {
@@ -236,10 +236,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     const { plan, hasCommitted } = this.#progress;
     plan.end?.(now, outcome);
     if (outcome.kind !== "failed") return outcome;
-    if (hasCommitted) {
-      const detail = `the write was stored but not completed, so repeat it: ${outcome.detail}`;
-      return failed("OUTCOME_UNKNOWN", detail, outcome);
-    }
+    if (hasCommitted) return incomplete(outcome);
     if (outcome.code !== "OVERLOADED" || plan.isIsolated !== true) return outcome;
     // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
     return { ...outcome, needed: outcome.needed || 1 };
@@ -301,7 +298,7 @@ function progressOf({ env, admitted, sender, conflict }: PutOperation): WritePro
     plan.onConflict(delta, conflict!);
     return { plan, sent: undefined, hasCommitted: true };
   }
-  const sent = { commit: plan.commitOf(env, admitted, delta), rows: rowsOf(sender.rows) };
+  const sent = { commit: plan.commitOf(env, admitted, delta), rows: sender.rows };
   return { plan, sent, hasCommitted: false };
 }
 

@@ -1,18 +1,21 @@
 /** The steps of a put that needs no plan, because it only replaces the local row of its key. */
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import { CausalRecord } from "../model/causality/record.ts";
 import { nextTime } from "../model/causality/register.ts";
-import type { Overwrite } from "../model/causality/simple-overwrite.ts";
+import { sealContext } from "../model/causality/sealed-context.ts";
+import { hasOnlyValue, identityOf, type Overwrite } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
+import { versionOfDot } from "../model/crdt/key-version.ts";
+import { inlineFirst, NO_ROWS, type RejectReason, type WrittenRows } from "../protocol/messages.ts";
 import type { CoreReceipt, Outcome } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
+import type { RowChange } from "../protocol/row-change.ts";
 import type { CoordinatorEnv, RowId, StoreWaiter } from "../quorum/env.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { storedOutcome, valueDelta } from "./value-plan.ts";
 
-/** The delta of a put. It is already encoded if the old row has a single value. */
-type NewVersion = Overwrite | CausalRecord;
+/** The changes of a write. A put on a row with a single value has them already encoded. */
+export type NewVersion = Overwrite | readonly RowChange[];
 
 /** Returns undefined if the put needs a plan. */
 export function createVersion(
@@ -24,24 +27,24 @@ export function createVersion(
 }
 
 /**
- * Returns the encoded delta, or undefined if the put needs a plan. See `LocalReplica.wasRejected`
- * for a full disk.
+ * Returns the encoded deltas. A full disk is no refusal here, because the version exists and other
+ * replicas can store it. It sets `LocalReplica.wasRejected`.
  */
 export function storeVersion(
   { localReplica }: CoordinatorEnv,
   rowId: RowId,
   version: NewVersion,
   waiter: StoreWaiter,
-): Uint8Array | undefined {
-  if (!(version instanceof CausalRecord)) {
-    return localReplica.storeOverwrite(rowId, version, waiter) ? version.record : undefined;
+): WrittenRows | RejectReason | "needs-merge" {
+  if ("record" in version) {
+    if (!localReplica.storeOverwrite(rowId, version, waiter)) return "needs-merge";
+    return { key: rowId.key, delta: version.record, more: NO_ROWS };
   }
-  const changes = [{ key: rowId.key, delta: version, isMinted: true }];
-  const rows = localReplica.storeRows(rowId.partition, changes, waiter);
-  return typeof rows === "string" ? undefined : rows[0]!.delta;
+  const rows = localReplica.storeRows(rowId.partition, version, waiter);
+  return typeof rows === "string" ? rows : inlineFirst(rows);
 }
 
-/** Decodes the delta only if the caller wants its context. */
+/** Like `storedOutcome`, for an encoded delta, which it decodes only if that has gaps or resets. */
 export function encodedPutOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
@@ -49,15 +52,18 @@ export function encodedPutOutcome(
   receipt: CoreReceipt,
 ): Outcome {
   if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  return storedOutcome(env, request, decodeRecord(delta)!, receipt);
+  if (!hasOnlyValue(delta)) return storedOutcome(env, request, decodeRecord(delta)!, receipt);
+  const { dot, context: entries } = identityOf(delta);
+  const context = sealContext(env.secret, request.key, entries);
+  return { kind: "stored", context, receipt, version: versionOfDot(dot) };
 }
 
-/** Returns the delta of a put whose row is new or has several values. */
+/** Returns the change of a put whose row is new or has several values. */
 function planDecoded(
   { localReplica, identity: { high, low }, collections }: CoordinatorEnv,
   request: ClientRequest,
   { partition, key }: RowId,
-): CausalRecord | undefined {
+): readonly RowChange[] | undefined {
   const { wallMs } = request;
   const row = localReplica.load(partition, key);
   if (row === DAMAGED || hasMarker(row.record)) return undefined;
@@ -66,5 +72,6 @@ function planDecoded(
   if (next === undefined) return undefined;
   const { record } = row;
   const dot = { high, low, epoch: next.epoch, n: next.n };
-  return valueDelta(request, wallMs, record, record.context, dot, nextTime(record, wallMs));
+  const delta = valueDelta(request, wallMs, record, record.context, dot, nextTime(record, wallMs));
+  return [{ key, delta, isMinted: true }];
 }

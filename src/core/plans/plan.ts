@@ -6,6 +6,8 @@
  *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
  *
+ * A put that only replaces the local row of its key needs no plan (`plain-put.ts`).
+ *
  * Only linearizable buckets use the checks of a batch (`index-checks.ts`, `turns.ts`), and these:
  *
  *     unique-plan.ts     any plan, with the check of a bucket's unique indexes

@@ -161,6 +161,7 @@ export interface LocalReplica {
   isBlockedByFullDisk(key: Key): boolean;
   planOverwrite(rowId: RowId, put: ValueWrite, pending?: Overwrite): Overwrite | undefined;
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: StoreWaiter): boolean;
+  /** Whether a full disk has rejected the last write. Its waiter learns that only later. */
   readonly wasRejected: boolean;
   storeRows(
     partition: number,

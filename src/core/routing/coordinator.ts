@@ -33,8 +33,6 @@ import {
   type Forwarded,
   type ForwardResponse,
 } from "../protocol/messages.ts";
-import { identityOf } from "../model/causality/simple-overwrite.ts";
-import { versionOfDot } from "../model/crdt/key-version.ts";
 import { type Failed, type LocalValue } from "../protocol/outcomes.ts";
 import { NO_WAITS } from "../protocol/request-timing.ts";
 import {
@@ -82,7 +80,7 @@ import { Capacity } from "./capacity.ts";
 import { admit, readmit, checkLimits } from "./admission.ts";
 import type { PendingRows } from "../commit-log/pending-rows.ts";
 import type { LocalHints } from "../dynamo/env.ts";
-import { getLocally, isCurrent, isFinal, respondLocally } from "./local-get.ts";
+import { isCurrent, isFinal, respondLocally } from "./local-get.ts";
 
 /** The members of the environment that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -244,9 +242,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
 
   /** Runs a get for which `isReadLocally` holds. */
   readLocal(now: Instant, rowId: RowId): LocalValue {
-    const found = getLocally(now, this, rowId);
-    if (!found) return found;
-    return { value: found.only.value, version: versionOfDot(identityOf(found.record).dot) };
+    return GetOperation.fromLocalRow(now, this, rowId);
   }
 
   request(

@@ -1,9 +1,10 @@
-/** Answers a get without options from the local row, with no admission and no operation. */
+/**
+ * Decides whether the local row alone can answer a get of a linearizable bucket. That is then the
+ * same as a Dynamo get with R = 1, which needs no admission and no operation.
+ */
 import type { Instant } from "../base/instant.ts";
+import { GetOperation } from "../dynamo/get.ts";
 import { EMPTY_RECORD } from "../model/causality/record.ts";
-import type { Sibling } from "../model/causality/register.ts";
-import { onlyValueOf } from "../model/causality/simple-overwrite.ts";
-import { DAMAGED } from "../storage/engine.ts";
 import type { CoordinatorEnv, RowId } from "../quorum/env.ts";
 import type { RouterEnv } from "./router.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
@@ -11,35 +12,6 @@ import { rulesOf } from "../quorum/bucket-rules.ts";
 import { checkKind } from "./admission.ts";
 import { NO_WAITS } from "../protocol/request-timing.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
-
-/**
- * Returns the value and its record, null if there is no row, or undefined if the get needs an
- * operation. The caller must know that the local row decides the get.
- */
-export function getLocally(
-  now: Instant,
-  env: CoordinatorEnv,
-  { partition, key }: RowId,
-): { readonly only: Sibling; readonly record: Uint8Array } | null | undefined {
-  const record = env.localReplica.recordBytes(partition, key);
-  if (record === DAMAGED) return undefined;
-  // Rule L19: An expired value needs an operation, which may have to delete it first.
-  const only = record && onlyValueOf(record, env.wall.ms);
-  if (record !== undefined && only === undefined) return undefined;
-  env.sizeLimits.onUse(now, key);
-  env.effects.emit({
-    kind: "request-finished",
-    operation: "get",
-    key,
-    outcome: only === undefined ? "not-found" : "found",
-    elapsedMs: 0,
-    needed: 1,
-    replicaCount: env.layout().owners(partition).length,
-    isForwarded: false,
-    traceparent: "",
-  });
-  return only === undefined ? null : { only, record: record! };
-}
 
 /** Whether the local row decides a get of a linearizable bucket. */
 export function isFinal(env: RouterEnv, { partition, key }: RowId): boolean {
@@ -51,7 +23,7 @@ export function isCurrent(env: CoordinatorEnv, partition: number): boolean {
   return !env.mayBeBehind() && !env.isRefilling(partition);
 }
 
-/** Like `getLocally`, for a submitted get of a linearizable bucket. Returns whether it responds. */
+/** Responds to a submitted get if the local row decides it, and returns true in that case. */
 export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequest): boolean {
   const { operation, timeoutMs, traceparent, key, later } = request;
   if (operation !== "get" || later.length > 0 || timeoutMs !== 0 || traceparent !== "") {
@@ -62,7 +34,7 @@ export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequ
   const rules = rulesOf(layout, request);
   if (!rules.isLinearizable || checkKind(layout, request, rules) !== undefined) return false;
   const rowId = { partition: layout.partitioner.of(key), key };
-  const found = isFinal(env, rowId) ? getLocally(now, env, rowId) : undefined;
+  const found = isFinal(env, rowId) ? GetOperation.fromLocalRow(now, env, rowId) : undefined;
   if (found === undefined) return false;
   const receipt = {
     coordinator: env.self,

@@ -82,7 +82,7 @@ export function openStorage(
 
 /**
  * Describes the settings that determine key placement. The text is part of the disk format (see
- * `../disk/layout-file.ts`), so changing it invalidates existing data directories.
+ * `layout-file.ts`), so changing it invalidates existing data directories.
  */
 export function describeLayout(settings: ResolvedSettings): string {
   if (settings.join.length > 0) return "as its cluster had it when it joined";

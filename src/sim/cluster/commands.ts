@@ -1,7 +1,7 @@
 /**
  * The commands of a run and their replies, in plain strings and numbers. They describe
  * requests without the types and encodings of the core, so that the model of a single server
- * (`checks/single-server.ts`) shares no code with what it checks.
+ * (`single-server.ts`) shares no code with what it checks.
  *
  * A key is a name, or a tuple that is written as a JSON array. A text has one part, named "".
  */

@@ -2,7 +2,7 @@
 import type { Random } from "#src/core/base/random.ts";
 import type { DataType } from "#src/core/model/crdt/data-type.ts";
 
-/** A key that holds data before a round. The names are those of `support/redis-commands.ts`. */
+/** A key that holds data before a round. The names are those of `redis-commands.ts`. */
 export interface StoredKey {
   readonly name: string;
   readonly dataType: DataType;

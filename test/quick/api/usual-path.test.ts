@@ -45,12 +45,12 @@ for (const count of [3, 5]) {
   });
 }
 
-test("usual path: an embedded store runs put.ts, and get.ts lets it read its own row", async (t) => {
+test("usual path: put.ts and get.ts serve 99 of 100 calls in an embedded store", async (t) => {
   await using db = await open({ memory: true });
   await assertPutsAreUsual(t, db);
-  const local = t.mock.method(GetOperation, "isLocalQuorum").mock;
+  const local = t.mock.method(GetOperation, "fromLocalRow").mock;
   const gets = t.mock.method(GET, "succeed").mock;
   await callOften(async (key) => assert.equal(await db.get(key), "value"));
-  const localCount = local.calls.filter(({ result }) => result).length;
+  const localCount = local.calls.filter(({ result }) => result !== undefined).length;
   assertUsual(localCount + gets.callCount(), "gets ran in get.ts");
 });

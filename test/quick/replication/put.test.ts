@@ -277,6 +277,22 @@ test("put: a local or remote replica with a full disk does not count toward W", 
   }
 });
 
+test("put: the next plan sees a put that the coordinator's full disk has rejected", (t) => {
+  keepFullCoordinator(t);
+  const cluster = new SmallCluster();
+  cluster.at("a").disk = "full";
+  const put = cluster.submit("a", { operation: "put", value: bytesOf("5") });
+  // With R = 1, only the coordinator's own knowledge can show the value to the increment.
+  const body = callOf(commandNamed("incr")!, []);
+  const increment = cluster.submit("a", { operation: "mutate", body, r: 1 });
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
+  const outcome = cluster.reply(increment);
+  assert.equal(outcome.kind === "reply" && Number(outcome.reply), 6);
+  assert.deepEqual(valuesOf(cluster.get("b")), ["6"]);
+  cluster.finish();
+});
+
 test("put: a coordinator repairs its unreadable row first, unless too few copies are readable", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "old");

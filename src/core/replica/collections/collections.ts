@@ -1,6 +1,6 @@
 /**
  * Large collections on one node: the loaded digests and indexes, their syncs with other replicas,
- * and the checks of their markers. The coordinator's side is in `coordinator/collection-read.ts`
+ * and the checks of their markers. The coordinator's side is in `collection-read.ts`
  * and `plans/prepare.ts`. See docs/internals/large-collections.md.
  */
 import type { RowChange } from "../../protocol/row-change.ts";

@@ -1,12 +1,12 @@
 /** Injected bugs in quorum handling: responses that claim more than the replicas did. */
 import type { Instant } from "#src/core/base/instant.ts";
-import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { Coordinator } from "#src/core/routing/coordinator.ts";
 import { QuorumRead } from "#src/core/quorum/reads/quorum-read.ts";
 import type { RecordRead } from "#src/core/quorum/reads/record-read.ts";
-import { CoordinatorOperation, type AdmittedRequest } from "#src/core/quorum/operation.ts";
+import { CoordinatorOperation } from "#src/core/quorum/operation.ts";
 import { PutOperation } from "#src/core/dynamo/put.ts";
+import { WriteOperation } from "#src/core/dynamo/write.ts";
 import { QuorumTracker } from "#src/core/quorum/quorum.ts";
 import { SessionRead, WriteBack } from "#src/core/dynamo/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -16,8 +16,6 @@ import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
 
 /** The protected members of a coordinator operation. */
 interface OperationInternals {
-  readonly admitted: AdmittedRequest;
-  readonly env: { readonly self: NodeId };
   respond(now: Instant, outcome: Outcome): void;
 }
 
@@ -45,16 +43,15 @@ function duplicateAcksCounted(): Undo {
 
 /** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
-  return patchMethod(
-    PutOperation.prototype,
-    "start",
-    (original) =>
-      function (this: PutOperation, now) {
+  const patches = [PutOperation, WriteOperation].map(({ prototype }) => {
+    return patchMethod(prototype as PutOperation, "start", (original) => {
+      return function (this: PutOperation, now) {
         original.call(this, now);
-        const { admitted, env } = this as unknown as OperationInternals;
-        if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));
-      },
-  );
+        if (!this.isClosed) this.onWriteAck(now, this.admitted.replicas.indexOf(this.env.self));
+      };
+    });
+  });
+  return undoAll(patches);
 }
 
 /** One replica satisfies a read at any level. */
