@@ -1,4 +1,5 @@
 /** The JSON codec, with optional validation by any library that implements Standard Schema. */
+import { allocTransient } from "../../core/base/bytes.ts";
 import { checkNames } from "./call-options.ts";
 import type { Codec } from "./codec.ts";
 import {
@@ -233,7 +234,10 @@ export const JSON_OR_TEXT: Codec<unknown> = {
   encode: (value) => {
     const isText =
       typeof value === "string" && !LONE_SURROGATE.test(value) && tryParse(value) === NOT_JSON;
-    return isText ? ENCODER.encode(value) : PLAIN.encode(value);
+    if (!isText) return PLAIN.encode(value);
+    // ASCII text fits these bytes, which cost much less than the new buffer of `encode`.
+    const ascii = allocTransient(value.length);
+    return ENCODER.encodeInto(value, ascii).read === value.length ? ascii : ENCODER.encode(value);
   },
   decode: (stored) => {
     const written = textOf(stored);
