@@ -36,11 +36,11 @@ export interface KeyRef extends BucketRef {
   readonly key: Key;
 }
 
-type RequestContent = Pick<ClientRequestInit, "operation" | "value" | "body">;
+type RequestContent = Pick<ClientRequestInit, "operation" | "value" | "body" | "ignoresContext">;
 
 export function keyRequest(
   key: Key,
-  { operation, value = EMPTY_BYTES, body }: RequestContent,
+  { operation, value = EMPTY_BYTES, body, ignoresContext = false }: RequestContent,
   options: AnyOptions,
 ): ClientRequest {
   return clientRequest({
@@ -48,6 +48,7 @@ export function keyRequest(
     key,
     value,
     body,
+    ignoresContext,
     context: contextBytes(options.context),
     r: readLevel(options),
     w: writeLevel(options),

@@ -364,11 +364,10 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   onWriteAck(now: Instant, from: NodeId, id: number): void {
-    const operation = this.#operationOf(from, id);
-    if (operation === undefined) return;
-    const replica = operation.admitted.writeReplicas.indexOf(from);
-    if (replica >= 0) operation.onWriteAck(now, replica);
-    else operation.onHintAck(now, from);
+    const operation = this.#operations.get(id);
+    const replica = operation?.admitted.writeReplicas.indexOf(from) ?? -1;
+    if (replica >= 0) operation!.onWriteAck(now, replica);
+    else this.#operationOf(from, id)?.onHintAck(now, from);
   }
 
   onConflictAck(now: Instant, from: NodeId, id: number, seen: CausalContext): void {
@@ -378,9 +377,10 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
-    const operation = this.#operationOf(from, id);
+    const operation = this.#operations.get(id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
-    if (replica >= 0) operation?.onDigestMatch(now, replica);
+    if (replica >= 0) operation!.onDigestMatch(now, replica);
+    else this.#dropLateReply(from);
   }
 
   onReadResponse(now: Instant, from: NodeId, response: ReadResponse): void {

@@ -239,7 +239,9 @@ export class BucketAccess<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(at, { operation: "get" }, checked);
+      // The node need not seal a context for a caller that wants only the value.
+      const ignoresContext = read === this.readValue;
+      const request = keyRequest(at, { operation: "get", ignoresContext }, checked);
       startCall(this.bucket, request, checked, { read, resolve, reject });
     });
   }
