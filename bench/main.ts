@@ -144,13 +144,14 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const rows = benchMicro().map((step) => [step.name, step.nanosecondsPerOperation.toFixed(0)]);
     console.log(table(["Step", "ns"], rows, 1));
   },
+  chart: drawComparison,
 };
 
 // Exiting, unlike the default action of a signal, stops the servers.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 const names = name === undefined ? ["stores", "failover", "jobs", "embedded"] : [name];
 for (const each of select(names, Object.keys(BENCHMARKS))) await BENCHMARKS[each]!();
-if (isRecorded) drawComparison();
+if (isRecorded && name !== "chart") drawComparison();
 
 /** Returns the given names, or all known ones if none is given. */
 function select(given: readonly string[], known: readonly string[]): readonly string[] {

@@ -82,9 +82,9 @@ export function replaceResults(bench: string, paragraphs: readonly string[]): vo
   console.error(`updated ${PAGE}`);
 }
 
-/** Returns the rows of one of a benchmark's tables. An empty cell repeats the one above. */
-export function readResults(bench: string, tableIndex = 0): Record<string, string>[] {
-  const lines = splitPage(bench)[1].trim().split("\n\n")[tableIndex]!.split("\n");
+/** Returns the rows of a benchmark's first table. An empty cell repeats the one above. */
+export function readResults(bench: string): Record<string, string>[] {
+  const lines = splitPage(bench)[1].trim().split("\n\n")[0]!.split("\n");
   const [head, , ...rows] = lines.map((line) => line.slice(2, -2).split(" | "));
   const row: Record<string, string> = {};
   return rows.map((cells) => {

@@ -2,6 +2,7 @@
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Gramme from "gramme";
+import { batched } from "../batched.ts";
 
 export interface Item {
   readonly group: number;
@@ -18,6 +19,8 @@ export type Table = "plain" | "expiring" | "indexed";
 export interface EmbeddedStore {
   get(table: Table, key: string): MaybePromise<Item | undefined>;
   put(key: string, item: Item): MaybePromise<unknown>;
+  /** Replaces `put` for concurrent callers, if the store does not combine their syncs by itself. */
+  readonly putBatched?: (key: string, item: Item) => Promise<unknown>;
   /** Reads an item and writes it back with a higher count, in a transaction. */
   increment(key: string): MaybePromise<unknown>;
   /** Writes the entries, which need not be atomic. */
@@ -41,6 +44,7 @@ export const CONTENDERS: Record<Contender, (options: StoreOptions) => MaybePromi
   { Gramme: openGramme, SQLite: openSqlite, "lmdb-js": openLmdb };
 
 const TTL_MS = 86_400_000;
+const SQLITE_CACHE_KIB = 256 * 1_024;
 
 async function openGramme({ dir, isSynced, checkout }: StoreOptions): Promise<EmbeddedStore> {
   const entry = pathToFileURL(resolve(checkout, "dist/bundle/index.js"));
@@ -92,6 +96,8 @@ function openSqlite({ dir, isSynced }: StoreOptions): EmbeddedStore {
   const sqlite = process.getBuiltinModule("node:sqlite") as Sqlite | undefined;
   if (sqlite === undefined) throw new Error("node:sqlite is missing: use Node.js 22.13 or later");
   const db = new sqlite.DatabaseSync(join(dir, "data.db"));
+  // Like Gramme, SQLite then locks its files once, and keeps all data in memory.
+  db.exec(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = -${SQLITE_CACHE_KIB}`);
   db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = ${isSynced ? "FULL" : "OFF"}`);
   const prepare = (table: Table) => {
     db.exec(`CREATE TABLE ${table}_items (key TEXT PRIMARY KEY, value, expiry) WITHOUT ROWID`);
@@ -112,20 +118,23 @@ function openSqlite({ dir, isSynced }: StoreOptions): EmbeddedStore {
     return row && (JSON.parse(row.value) as Item);
   };
   const put = (key: string, item: Item): void => plain.put.run(key, JSON.stringify(item), null);
+  const load = (table: Table, entries: readonly Entry[]): void => {
+    const expiry = table === "expiring" ? Date.now() + TTL_MS : null;
+    begin.run();
+    for (const [key, item] of entries) tables[table].put.run(key, JSON.stringify(item), expiry);
+    commit.run();
+  };
+  const putEntry = batched<Entry>((entries) => load("plain", entries));
   return {
     get,
     put,
+    putBatched: (key, item) => putEntry([key, item]),
     increment(key) {
       begin.run();
       put(key, incremented(get("plain", key)!));
       commit.run();
     },
-    load(table, entries) {
-      const expiry = table === "expiring" ? Date.now() + TTL_MS : null;
-      begin.run();
-      for (const [key, item] of entries) tables[table].put.run(key, JSON.stringify(item), expiry);
-      commit.run();
-    },
+    load,
     scan(visit) {
       for (const { value } of scan.iterate()) visit(JSON.parse(value) as Item);
     },

@@ -89,7 +89,8 @@ async function getItems({ synced, keys }: Stores, table: Table): Promise<number>
 async function putItems(store: EmbeddedStore, keys: number, count: number): Promise<number> {
   const put = (): unknown => {
     const index = randomBelow(keys);
-    return store.put(keyOf(index), itemOf(index, randomBelow(1_000)));
+    const [key, item] = [keyOf(index), itemOf(index, randomBelow(1_000))];
+    return count > 1 && store.putBatched ? store.putBatched(key, item) : store.put(key, item);
   };
   await (count === 1 ? put() : Promise.all(Array.from({ length: count }, put)));
   return count;

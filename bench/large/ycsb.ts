@@ -8,7 +8,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { zipfRanks } from "../../test/support/zipf.ts";
 import { freePorts } from "../../test/support/ports.ts";
-import { KvrocksClients } from "../stores/kvrocks.ts";
 import { cpuMicroseconds, startServers } from "../stores/processes.ts";
 import { type Command, RespClient } from "../stores/resp-client.ts";
 import { eventually } from "../stores/store.ts";
@@ -23,6 +22,7 @@ import {
   ttlMsOf,
   tupleKey,
 } from "./data-set.ts";
+import { KvrocksClients } from "./kvrocks-clients.ts";
 
 export interface Target {
   readonly pids: readonly number[];

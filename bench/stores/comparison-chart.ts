@@ -1,161 +1,141 @@
 /**
- * Draws the chart that the README shows. Its figures are read from the tables of the benchmarks
- * page, which four benchmarks write at different times, so the chart and the page always agree.
+ * Draws the chart that the README shows. Each panel answers one question of a visitor, whether
+ * Gramme wins or loses. The figures are read from the tables of the benchmarks page, which three
+ * benchmarks write at different times, so the chart and the page always agree.
  */
 import { readResults, WIDTH, writeImage } from "../report.ts";
 
-/** One column of the chart. Its scale is linear and starts at zero. */
+/** A panel has a linear scale of its own, which starts at zero. */
 interface Panel {
-  readonly title: string;
-  /** The column of the table, if it differs from the title. */
-  readonly column?: string;
-  readonly better: "more" | "less" | "fewer" | "shorter";
+  readonly question: string;
+  readonly measure: string;
+  readonly bench: string;
+  readonly column: string;
+  readonly bars: readonly Bar[];
 }
 
-type Row = Readonly<Record<string, string>>;
-
-/** Rows that share their panels and scales. Each has a `Store`, and its group as `Case`. */
-interface Section {
-  readonly panels: readonly Panel[];
-  readonly rows: readonly Row[];
+interface Bar {
+  readonly label: string;
+  /** The cells that identify the row of the table, by their column. */
+  readonly row: Readonly<Record<string, string>>;
 }
 
-const PANEL_LEFTS = [216, 338, 448, 562, 676];
-const HEADINGS: Readonly<Record<string, string>> = {
-  Durable: "Durable (Gramme's default)",
-  Linearizable: "Durable and linearizable",
-};
-const NOTES = [
-  "Three nodes of each store share one machine. The best figure of each group is bold.",
-  "The gap is the longest wait of a writer. A call fails on an error, or after 250 ms.",
-  "Gramme has default settings, and uses its own client except on the linearizable Redis port.",
-  "Redis and Valkey detect a failure after 1 s here (default: 30 s). BullMQ waits for no replica.",
-];
-const ROW = 20;
-const BAR_WIDTH = 46;
-const MUTED = 'font-size="12" fill="#59636e"';
+const GRAMME = store("Gramme", "Linearizable", "Gramme, sharded bucket");
+const REDIS_PORT = store("Gramme's Redis port", "Durable", "Gramme, Redis port");
+const REDIS = store("Redis", "Durable", "Redis, fsync always, WAIT 1");
+const ETCD = store("etcd", "Linearizable", "etcd");
 
-const RATES: readonly Panel[] = [
-  { title: "Puts/s", better: "more" },
-  { title: "Gets/s", better: "more" },
-];
-const QUEUES: Row = {
-  "Queue in a group": "Gramme, queue in a group",
-  "Sharded queue": "Gramme, sharded queue",
-  "BullMQ on Redis": "BullMQ on Redis",
-};
-/** The titles of the panels, by the operation in the table. */
-const EMBEDDED: Row = {
-  Get: "Get",
-  "Put, synced": "Put",
-  "Put, synced, 64 at once": "64 puts at once",
-  "Transaction, synced": "Transaction",
-  "Index query with 20 matches": "Index query",
-};
-
-function clusters(): Section {
-  const failovers = readResults("failover");
-  return {
-    panels: [
-      { title: "Gap after kill -9", column: "Gap after `kill -9`", better: "shorter" },
-      { title: "Failed calls", better: "fewer" },
-      ...RATES,
-      { title: "Memory", better: "less" },
+const PANELS: readonly Panel[] = [
+  {
+    question: "How long do writes stop if a node is killed?",
+    measure: "The longest wait of a writer. Shorter is better.",
+    bench: "failover",
+    column: "Gap after `kill -9`",
+    bars: [GRAMME, REDIS, ETCD],
+  },
+  {
+    question: "How long do they stop if a node hangs?",
+    measure: "The longest wait of a writer. Shorter is better.",
+    bench: "failover",
+    column: "Gap after a pause",
+    bars: [GRAMME, REDIS, ETCD],
+  },
+  {
+    question: "How fast does it write?",
+    measure: "Synced puts per second. More is better.",
+    bench: "stores",
+    column: "Puts/s",
+    bars: [GRAMME, REDIS_PORT, REDIS, ETCD],
+  },
+  {
+    question: "How fast does it read?",
+    measure: "Gets per second. More is better.",
+    bench: "stores",
+    column: "Gets/s",
+    bars: [GRAMME, REDIS_PORT, REDIS, ETCD],
+  },
+  {
+    question: "How much memory does it need?",
+    measure: "All three nodes together. Less is better.",
+    bench: "stores",
+    column: "Memory",
+    bars: [GRAMME, REDIS, ETCD],
+  },
+  {
+    question: "How fast does it run jobs?",
+    measure: "In memory, relative to BullMQ on Redis. More is better.",
+    bench: "jobs",
+    column: "÷ BullMQ on Redis",
+    bars: [
+      { label: "Gramme's own queue", row: { Queue: "Sharded queue" } },
+      { label: "BullMQ on Gramme", row: { Queue: "BullMQ on Gramme" } },
+      { label: "BullMQ on Redis", row: { Queue: "BullMQ on Redis" } },
     ],
-    rows: readResults("stores").map((row) => ({
-      ...failovers.find(({ Case, Store }) => Case === row["Case"] && Store === row["Store"]),
-      ...row,
-    })),
-  };
-}
+  },
+];
+const NOTES = [
+  "Three nodes of each store share one machine. Gramme has default settings and a named bucket.",
+  "That bucket is linearizable, as etcd is. Gramme's Redis database is a group.",
+  "Redis promises less: a put waits until one replica has received it, and a job waits for none.",
+  "Redis and etcd suspect a silent node after 1 s. The default of Redis Sentinel is 30 s.",
+];
 
-function pipelines(): Section {
-  const rows = readResults("stores", 1).map((row) => {
-    return { ...row, Case: "Pipelines of 16, in memory", Store: Object.values(row)[0]! };
-  });
-  return { panels: RATES, rows };
-}
-
-function queues(): Section {
-  const rows = readResults("jobs").flatMap((row) => {
-    const name = QUEUES[row["Queue"]!];
-    return name === undefined ? [] : [{ ...row, Case: "Queues, in memory", Store: name }];
-  });
-  return { panels: [{ title: "Jobs/s", better: "more" }], rows };
-}
-
-/** The table has a row for each operation, and the chart has a panel for each. */
-function embedded(): Section {
-  const operations = readResults("embedded");
-  const rows = ["Gramme", "SQLite", "lmdb-js"].map((store) => ({
-    ...Object.fromEntries(operations.map((row) => [Object.values(row)[0]!, `${row[store]} µs`])),
-    Case: "Embedded and durable",
-    Store: store,
-  }));
-  const panels = Object.entries(EMBEDDED).map(([column, title]): Panel => {
-    return { title, column, better: "shorter" };
-  });
-  return { panels, rows };
-}
+const MARGIN = 20;
+const PANEL_WIDTH = WIDTH / 2;
+const LABEL_WIDTH = 136;
+const BAR_WIDTH_MAX = 160;
+const ROW = 23;
+const MUTED = 'font-size="12" fill="#59636e"';
 
 export function drawComparison(): void {
   const shapes: string[] = [];
-  let y = -6;
-  for (const section of [clusters(), pipelines(), queues(), embedded()]) {
-    y = drawSection(section, y, shapes);
+  let y = 0;
+  for (let at = 0; at < PANELS.length; at += 2) {
+    const left = drawPanel(PANELS[at]!, MARGIN, y, shapes);
+    const right = drawPanel(PANELS[at + 1]!, MARGIN + PANEL_WIDTH, y, shapes);
+    y = Math.max(left, right) + 18;
+    shapes.push(`<path d="M${MARGIN} ${y}H${WIDTH - MARGIN}" stroke="#d8dee4"/>`);
   }
-  y += 14;
+  y += 6;
   for (const line of NOTES) {
     y += 17;
-    shapes.push(`<text x="16" y="${y}" ${MUTED}>${line}</text>`);
+    shapes.push(`<text x="${MARGIN}" y="${y}" ${MUTED}>${line}</text>`);
   }
-  writeImage("comparison", "Failover, speed and memory of Gramme and other stores", y + 16, shapes);
+  writeImage("comparison", "Failover, speed and memory of Gramme, Redis and etcd", y + 16, shapes);
 }
 
-/** Adds the shapes of a section below `top`, and returns the position of its last line. */
-function drawSection({ panels, rows }: Section, top: number, shapes: string[]): number {
-  let y = top;
-  for (const [index, heading] of [...new Set(rows.map((row) => row["Case"]!))].entries()) {
-    const group = rows.filter((row) => row["Case"] === heading);
-    if (y > 0) shapes.push(`<path d="M16 ${y + 12}H${WIDTH - 16}" stroke="#d8dee4"/>`);
-    y += ROW + 10;
-    shapes.push(`<text x="16" y="${y}" font-weight="bold">${HEADINGS[heading] ?? heading}</text>`);
-    if (index === 0) {
-      for (const [at, { title, better }] of panels.entries()) {
-        shapes.push(
-          `<text x="${PANEL_LEFTS[at]}" y="${y}" font-weight="bold">${title}</text>`,
-          `<text x="${PANEL_LEFTS[at]}" y="${y + 15}" ${MUTED}>${better} is better</text>`,
-        );
-      }
-      y += 15;
-    }
-    for (const row of group) {
-      y += ROW;
-      const color = row["Store"]!.startsWith("Gramme") ? "#2f6fdd" : "#a3abb5";
-      shapes.push(`<text x="16" y="${y}">${row["Store"]}</text>`);
-      for (const [at, { title, column = title, better }] of panels.entries()) {
-        const left = PANEL_LEFTS[at]!;
-        const [value] = numbersOf([row], column);
-        if (value === undefined) {
-          shapes.push(`<text x="${left}" y="${y}" ${MUTED}>not measured</text>`);
-          continue;
-        }
-        const width = Math.ceil((BAR_WIDTH * value) / Math.max(1, ...numbersOf(rows, column)));
-        const best = Math[better === "more" ? "max" : "min"](...numbersOf(group, column));
-        const weight = value === best ? "bold" : "normal";
-        shapes.push(
-          `<rect x="${left}" y="${y - 12}" width="${width}" height="15" fill="${color}"/>`,
-          `<text x="${left + width + 5}" y="${y}" font-weight="${weight}">${row[column]}</text>`,
-        );
-      }
-    }
+/** Adds the shapes of a panel below `top`, and returns the position of its last line. */
+function drawPanel(panel: Panel, left: number, top: number, shapes: string[]): number {
+  shapes.push(
+    `<text x="${left}" y="${top + 30}" font-size="15" font-weight="bold">${panel.question}</text>`,
+    `<text x="${left}" y="${top + 48}" ${MUTED}>${panel.measure}</text>`,
+  );
+  const rows = readResults(panel.bench);
+  const cells = panel.bars.map(({ row }) => {
+    const found = rows.find((one) => Object.entries(row).every(([at, cell]) => one[at] === cell));
+    return found?.[panel.column];
+  });
+  const largest = Math.max(...cells.map(numberOf));
+  let y = top + 51;
+  for (const [at, { label }] of panel.bars.entries()) {
+    y += ROW;
+    const x = left + LABEL_WIDTH;
+    const width = Math.ceil((BAR_WIDTH_MAX * numberOf(cells[at])) / largest) || 0;
+    const color = label.includes("Gramme") ? "#2f6fdd" : "#a3abb5";
+    shapes.push(
+      `<text x="${left}" y="${y}">${label}</text>`,
+      `<rect x="${x}" y="${y - 13}" width="${width}" height="17" fill="${color}"/>`,
+      `<text x="${x + width + 6}" y="${y}">${cells[at] ?? "not measured"}</text>`,
+    );
   }
   return y;
 }
 
+function store(label: string, title: string, name: string): Bar {
+  return { label, row: { Case: title, Store: name } };
+}
+
 /** Parses cells such as "7,620", "82 ms" and "1.6 s". A time is returned in milliseconds. */
-function numbersOf(rows: readonly Row[], column: string): number[] {
-  return rows
-    .flatMap((row) => row[column] ?? [])
-    .map((cell) => Number.parseFloat(cell.replaceAll(",", "")) * (cell.endsWith(" s") ? 1_000 : 1));
+function numberOf(cell = "0"): number {
+  return Number.parseFloat(cell.replaceAll(",", "")) * (cell.endsWith(" s") ? 1_000 : 1);
 }

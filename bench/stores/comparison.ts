@@ -1,5 +1,5 @@
 /**
- * Compares Gramme with Redis, Valkey, Kvrocks, etcd and NATS. The method is in
+ * Compares Gramme with Redis, Valkey, etcd and NATS. The method is in
  * docs/reference/benchmarks.md.
  *
  *     for each case    start and fill its stores
@@ -21,7 +21,6 @@ import {
 } from "../report.ts";
 import { startEtcd } from "./etcd.ts";
 import { startGrammeNative, startGrammeRedis } from "./gramme.ts";
-import { startKvrocks } from "./kvrocks.ts";
 import { type Load, preload, type Round, runRound } from "./load.ts";
 import { startNats } from "./nats.ts";
 import { proportionalMiB, versionOf } from "./processes.ts";
@@ -48,8 +47,6 @@ export interface Contender {
   readonly name: string;
   /** The program of another store. */
   readonly program?: string;
-  /** True if nothing replaces the primary of this store. */
-  readonly lacksFailover?: true;
   readonly start: (dir: string) => Promise<Store>;
 }
 
@@ -59,8 +56,10 @@ interface Case {
   readonly loads: Readonly<Record<string, Load>>;
 }
 
-const put: Load = { operation: "put", callers: 64 };
-const get: Load = { operation: "get", callers: 64 };
+const callers = 64;
+/** Gramme's client shares its connections between all callers, so every other client does too. */
+const put: Load = { operation: "put", callers, sharesClient: true };
+const get: Load = { operation: "get", callers, sharesClient: true };
 /** Node.js needs a warm-up to compile the code that a load uses. */
 const WARM_UP_SECONDS = 3;
 
@@ -76,8 +75,8 @@ export const CASES: Readonly<Record<string, Case>> = {
     loads: {
       put,
       get,
-      pipelinedPut: { ...put, pipeline: 16 },
-      pipelinedGet: { ...get, pipeline: 16 },
+      pipelinedPut: { operation: "put", callers, pipeline: 16 },
+      pipelinedGet: { operation: "get", callers, pipeline: 16 },
     },
   },
   durable: {
@@ -86,12 +85,6 @@ export const CASES: Readonly<Record<string, Case>> = {
       { name: "Gramme, Redis port", start: () => startGrammeRedis({ isDurable: true }) },
       { name: "Gramme, Dynamo bucket", start: () => startGrammeNative("dynamo", true) },
       ...redisAndValkey(true),
-      {
-        name: "Kvrocks, synced, WAIT 1",
-        program: "kvrocks",
-        lacksFailover: true,
-        start: startKvrocks,
-      },
     ],
     loads: { put, get },
   },
@@ -224,7 +217,7 @@ export function formatStores(cases: readonly CaseResult[]): string {
     );
   return [
     table(["Case", "Store", "Puts/s", "Put p99", "Gets/s", "Get p99", "Spread", "Memory"], rows),
-    table(["In memory, with pipelines of 16", "Puts/s", "Gets/s"], pipelined, 1),
+    table(["In memory, 64 connections with pipelines of 16", "Puts/s", "Gets/s"], pipelined, 1),
     ...cases.flatMap(({ missing }) => missing),
   ].join("\n\n");
 }

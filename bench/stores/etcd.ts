@@ -1,7 +1,4 @@
-/**
- * Three etcd members with default settings, and a minimal gRPC client. Like the official client, it
- * spreads the requests over one connection per member.
- */
+/** Three etcd members with default settings, and a minimal gRPC client. */
 import { freePorts } from "../../test/support/ports.ts";
 import { Connection, Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
@@ -31,7 +28,7 @@ export async function startEtcd(dir: string): Promise<Store> {
       eventually(async () => {
         for (const [index, port] of ports.entries()) {
           const metrics = await (await fetch(`${urlOf(port)}/metrics`)).text();
-          if (metrics.includes("\netcd_server_is_leader 1")) return servers.pids[index]!;
+          if (metrics.includes("\netcd_server_is_leader 1")) return index;
         }
         throw new Error("etcd has no leader");
       }),

@@ -43,8 +43,7 @@ export async function benchFailover(rounds: number): Promise<readonly FailoverRe
   const results: FailoverResult[] = [];
   for (const { title, contenders } of Object.values(CASES)) {
     for (const contender of contenders) {
-      const { name, program, lacksFailover } = contender;
-      if (lacksFailover) continue;
+      const { name, program } = contender;
       const version = program && versionOf(program);
       const trials: FailoverTrial[] = [];
       results.push({ title, name, version, trials });
@@ -84,7 +83,8 @@ function runOnNewCluster(
 
 /** After an error or a timeout, a writer continues through another node. */
 async function runTrial(store: Store, signal: NodeJS.Signals): Promise<FailoverTrial> {
-  const leader = await store.leader();
+  await store.enableFailover?.();
+  const leader = store.pids[await store.leader()]!;
   const trial = { gapMs: 0, failedCalls: 0 };
   let faultAt = Infinity;
   const write = async (_: unknown, firstCaller: number): Promise<void> => {

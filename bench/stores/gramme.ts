@@ -110,7 +110,7 @@ function storeOf<C extends Client>(
     async leader() {
       await using db = await connect(addresses);
       const [coordinator] = db.bucket(bucket, bytes).ownersOf("any key");
-      return pids.find((_, index) => `n${index}` === coordinator)!;
+      return pids.findIndex((_, index) => `n${index}` === coordinator);
     },
     async stop() {
       await disconnect();

@@ -18,7 +18,9 @@ import {
 export interface Load {
   readonly operation: Operation;
   readonly callers: number;
-  /** The number of commands in each request. Without it, requests are not pipelined. */
+  /** If true, all callers share the client of the leader. Otherwise each has its own. */
+  readonly sharesClient?: true;
+  /** The number of commands in each request. The default is one. */
   readonly pipeline?: number;
 }
 
@@ -48,11 +50,13 @@ export async function preload(store: Store, keys: number): Promise<void> {
 
 export async function runRound(
   store: Store,
-  { operation, callers, pipeline }: Load,
+  { operation, callers, sharesClient, pipeline }: Load,
   keys: number,
   seconds: number,
 ): Promise<Round> {
-  const idle = await clientsOf(store, callers);
+  const idle = sharesClient
+    ? Array<Client>(callers).fill(await store.client(await store.leader()))
+    : await clientsOf(store, callers);
   const randomKey = (): string => keyOf(Math.floor(Math.random() * keys));
   const send: BenchTarget["send"] = (_isPut, _key, onResponse) => {
     const client = idle.pop()!;

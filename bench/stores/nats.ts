@@ -42,7 +42,7 @@ export async function startNats(dir: string): Promise<Store> {
     leader: () =>
       eventually(async () => {
         const info = await client(0).call("$JS.API.STREAM.INFO.KV_bench", "");
-        return servers.pids[Number(/"leader":"(\d)"/.exec(info)![1])]!;
+        return Number(/"leader":"(\d)"/.exec(info)![1]);
       }),
     async stop() {
       clients.close();

@@ -51,7 +51,8 @@ export async function startRedis(
           : Number(await readInfo(sentinelPort, /master0:.*address=127.0.0.1:(\d+)/));
       return clients.get(caller, () => new RespClient(primary, true));
     },
-    async leader() {
+    leader: async () => 0,
+    async enableFailover() {
       const sentinelPorts = await freePorts(NODE_COUNT);
       const configs = sentinelPorts.map((port) => writeSentinelConfig(dir, port, ports[0]!));
       sentinels = startServers(
@@ -61,7 +62,6 @@ export async function startRedis(
       );
       for (const port of sentinelPorts) await readInfo(port, /(slaves=2,sentinels=3)/);
       sentinelPort = sentinelPorts[0];
-      return servers.pids[0]!;
     },
     async stop() {
       clients.close();

@@ -2,6 +2,7 @@
  * A minimal client for the Redis protocol. It serves both Redis and Gramme's Redis port.
  * A request fails if any of its replies is or contains an error or a null.
  */
+import { batched } from "../batched.ts";
 import { Connection } from "./connection.ts";
 import { type Client, type Operation, type Store, VALUE } from "./store.ts";
 
@@ -30,9 +31,8 @@ export class RespClient extends Connection implements Client {
     this.#usesWait = usesWait;
   }
 
-  put(key: string): Promise<unknown> {
-    return this.pipeline("put", [key]);
-  }
+  /** Concurrent puts form one request, so they share its `WAIT`, which blocks the connection. */
+  readonly put: Client["put"] = batched((keys) => this.pipeline("put", keys));
 
   get(key: string): Promise<unknown> {
     return this.pipeline("get", [key]);

@@ -7,10 +7,12 @@ export type Operation = "put" | "get";
 export interface Store<C extends Client = Client> {
   /** The processes whose CPU time and memory are measured. */
   readonly pids: readonly number[];
-  /** Returns the client of one concurrent caller. Consecutive callers use different nodes. */
+  /** Returns a caller's client. If any node takes writes, it uses node `caller % NODE_COUNT`. */
   client(caller: number): Promise<C>;
-  /** Returns the process of the leader or, if there is none, of any node. */
+  /** Returns the index of the leader or, if there is none, of any node. */
   leader(): Promise<number>;
+  /** Starts the processes that replace a failed leader, if the nodes cannot do that themselves. */
+  enableFailover?(): Promise<void>;
   stop(): Promise<void>;
 }
 
