@@ -301,7 +301,7 @@ for (const access of ACCESSES) {
       await assert.rejects(db.put(key, 1, { w: 16 }), (error) => {
         assert.ok(GrammeError.is(error, "INVALID_REQUEST"), String(error));
         assert.deepEqual([error.needed, error.got], [16, db.layout().replicas]);
-        assert.equal(error.key, `default/${key}`);
+        assert.equal(error.key, `default/${Buffer.from(key).toString("latin1")}`);
         assert.equal(error.retryable, false);
         return true;
       });
