@@ -389,3 +389,10 @@ test("tx.in has the types of its bucket or index", async () => {
     await tx.in(byUser).find([7]);
   });
 });
+
+test("types: the declared type of a bucket decides the type of its codec", async () => {
+  await using store = await open({ memory: true });
+  const users: LinearizableBucket<User> = store.bucket("users", json());
+  const carts: DynamoBucket<User> = store.bucket("carts", json(), { quorums: "sloppy" });
+  expectTypeOf(await users.get("ada")).toEqualTypeOf(await carts.get("ada"));
+});

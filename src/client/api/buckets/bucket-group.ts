@@ -59,7 +59,9 @@ export interface OpenBucket {
   <V = unknown, K extends UserKey = UserKey, Input = V>(
     name: "default",
     codec?: Codec<V, Input>,
-  ): DynamoBucket<V, K, Input>;
+    // The condition always holds. TypeScript infers the `V` of `json()` only for this signature,
+    // and needs the second branch to take it from `const users: LinearizableBucket<User> = …`.
+  ): [K] extends [UserKey] ? DynamoBucket<V, K, Input> : LinearizableBucket<V, K, Input>;
   /** Opens a linearizable bucket. */
   <V = unknown, K extends UserKey = UserKey, Input = V>(
     name: string,
