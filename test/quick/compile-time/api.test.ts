@@ -392,7 +392,7 @@ test("tx.in has the types of its bucket or index", async () => {
 
 test("types: the declared type of a bucket decides the type of its codec", async () => {
   await using store = await open({ memory: true });
-  const users: LinearizableBucket<User> = store.bucket("users", json());
-  const carts: DynamoBucket<User> = store.bucket("carts", json(), { quorums: "sloppy" });
-  expectTypeOf(await users.get("ada")).toEqualTypeOf(await carts.get("ada"));
+  const people: LinearizableBucket<User> = store.bucket("users", json());
+  const guests: DynamoBucket<User> = store.bucket("guests", json(), { quorums: "sloppy" });
+  expectTypeOf(await people.get("ada")).toEqualTypeOf(await guests.get("ada"));
 });
