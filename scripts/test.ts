@@ -34,7 +34,7 @@ const EXCLUSIVE = [
 ];
 /** The files that share one process with the rest of their folder. */
 const SHARED =
-  /^(src|scripts|test\/quick\/(chaos|consensus|replication|simulator)|test\/simulation)\//;
+  /^(src|scripts|test\/quick\/(chaos|consensus|replication|rules|simulator)|test\/simulation)\//;
 /** These folders share one process, because optimizing the simulator takes V8 several seconds. */
 const SCENARIOS = /^test\/simulation\/(consistency|data|membership|regions|repair)\//;
 

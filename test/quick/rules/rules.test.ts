@@ -15,10 +15,10 @@ function sourcesIn(folder: string): readonly string[] {
 }
 
 test("safety rules: each one has a comment in the code and a scenario, and no other is named", () => {
-  const listed = rulesIn(["docs/internals/safety-rules.md"], /^\| ([LP]\d+) \|/gm);
+  const listed = rulesIn(["docs/internals/safety-rules.md"], /^\| ([A-Z]\d+) \|/gm);
   assert.ok(listed.length > 0);
-  const sources = sourcesIn("src/core");
-  assert.deepEqual(rulesIn(sources, /\/\/ Rule ([LP]\d+):/g), listed);
-  const tests = [...sources, ...sourcesIn("test/quick/consensus")];
-  assert.deepEqual(rulesIn(tests, /test\(["`]rule ([LP]\d+): /g), listed);
+  const sources = sourcesIn("src");
+  assert.deepEqual(rulesIn(sources, /\/\/ Rule ([A-Z]\d+):/g), listed);
+  const tests = [...sources, ...sourcesIn("test/quick")];
+  assert.deepEqual(rulesIn(tests, /test\(["`]rule ([A-Z]\d+): /g), listed);
 });
