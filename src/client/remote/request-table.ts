@@ -5,6 +5,7 @@
  * All deadlines share one wheel and one timer. A deadline is slightly later than the timeout sent
  * to the node, because the node's own timeout response is more informative.
  */
+import { assert } from "../../core/base/assert.ts";
 import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { callerOf, tokenName } from "../../net/auth/token.ts";
@@ -145,6 +146,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** Returns the request that a response with this ID may complete. */
   get(sentId: number): PendingRequest<Route> | undefined {
     const pending = this.#pending.get(sentId);
+    // Rule R3: The response to an earlier message says nothing about the resent one.
     return pending?.sentId === sentId ? pending : undefined;
   }
 
@@ -226,10 +228,12 @@ export class RequestTable<Route = undefined> implements TickTask {
    * earlier response that reports no effect would not cover the resent request.
    */
   prepareResend(pending: PendingRequest<Route>): void {
+    assert(canResend(pending.request), "a write without a call ID is resent");
     this.#tick.schedule();
     pending.connection = undefined;
     const { call } = pending.request;
     if (call === undefined) return;
+    // Rule R1: The resent message has the same call ID, and is marked.
     pending.request = withCallId(pending.request, { ...call, isResent: true });
     (pending.earlierIds ??= new Set()).add(pending.sentId);
     pending.sentId = this.#pending.nextId();
@@ -320,6 +324,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const resendable: PendingRequest<Route>[] = [];
     for (const pending of this.values()) {
       if (pending.connection !== connection) continue;
+      // Rule R2: A write without a call ID is sent again only if it cannot have taken effect.
       if (connection.hasClosed || !connection.mayHaveSent(pending.sentInWrite)) {
         pending.connection = undefined;
         resendable.push(pending);
@@ -408,12 +413,12 @@ export class RequestTable<Route = undefined> implements TickTask {
   }
 }
 
-/** Only a settled failure of a resent write says anything about its earlier requests. */
 function leavesDoubt<Route>(
   { earlierIds }: PendingRequest<Route>,
   outcome: CallOutcome,
 ): outcome is Failed {
   if (earlierIds === undefined || earlierIds.size === 0 || outcome.kind !== "failed") return false;
+  // Rule R3: Only a settled failure of a resent write says anything about its earlier messages.
   return outcome.isSettled !== true && outcome.code !== "OUTCOME_UNKNOWN";
 }
 

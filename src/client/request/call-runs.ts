@@ -6,8 +6,10 @@
  * While the outcome of a run is unknown, the run is sent again with the same call ID. After a
  * failure that rules out any effect, each call is sent as a request of its own, with its own
  * retries. So is a call that the leader has not reached. A later call of the same key could
- * overtake such a call, so it waits until the run has ended.
+ * overtake such a call, so it waits until the run has ended. No call acts twice, because a write
+ * leaves its run only if it has had no effect there. See docs/internals/safety-rules.md.
  */
+import { assert } from "../../core/base/assert.ts";
 import { type Key, keyspaceOf } from "../../core/model/keys/key.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
 import {
@@ -92,6 +94,7 @@ export class CallRuns {
   #send(run: Run, sent: Run[]): void {
     const { calls } = run;
     const end = (settle: () => void): void => {
+      assert(sent.includes(run), "a run has ended twice");
       sent.splice(sent.indexOf(run), 1);
       settle();
       for (const call of run.held) this.add(call, false);
@@ -127,6 +130,7 @@ class Run {
     const { key, operation } = call.request;
     if (this.#keys?.has(key) !== true) return false;
     const areReads = isReadOnly(operation) && isReadOnly(this.calls[0]!.request.operation);
+    // Rule R8: Only a read may pass a run of reads, and only if no other call waits for that run.
     if (areReads && this.held.length === 0) return false;
     this.held.push(call);
     return true;
@@ -136,6 +140,7 @@ class Run {
     const [first, { request }] = [this.calls[0]!.request, call];
     const bytes = this.#bytes + commandBytes(request);
     if (this.calls.length === RUN_COMMANDS_MAX || bytes > RUN_BYTES_MAX) return false;
+    // Rule R6: A run has one bucket, and has no call ID if it starts with a read.
     if (!mayFollow(first, request) || !request.key.startsWith(keyspaceOf(first.key))) return false;
     const keys = (this.#keys ??= new Set([first.key]));
     const repeatsKey = this.#repeatsKey || keys.has(request.key);
@@ -163,6 +168,7 @@ function deliver(calls: readonly RunMember[], done: SuccessOutcome): void {
   calls[0]!.complete(done);
   for (let at = 1; at < calls.length; at++) {
     const [call, outcome] = [calls[at]!, later[at - 1]];
+    // Rule R5: The calls with an outcome have run, and the others have had no effect.
     if (outcome === undefined) call.sendAlone();
     else if (outcome.kind === "failed") call.fail(outcome);
     else {
@@ -174,6 +180,7 @@ function deliver(calls: readonly RunMember[], done: SuccessOutcome): void {
 
 function giveUp(calls: readonly RunMember[], failure: CallFailure): void {
   for (const call of calls) {
+    // Rule R7: Any write of a run with an unknown outcome may have acted.
     if (failure.code !== "OUTCOME_UNKNOWN") call.sendAlone();
     else if (!isReadOnly(call.request.operation)) call.fail(failure);
     // Unless the failure is settled, the resends have used up the time of the calls.

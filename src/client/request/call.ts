@@ -10,6 +10,7 @@
  * It uses timers and listeners only if an option requires them or an attempt fails. The retry
  * policy is in `core/retry/retries.ts`. Concurrent calls may share a request (`call-runs.ts`).
  */
+import { assert } from "../../core/base/assert.ts";
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
@@ -18,6 +19,7 @@ import type { BucketKind } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
+  canResend,
   type ClientRequest,
   isReadOnly,
   withCallId,
@@ -167,6 +169,7 @@ export class Call<T> implements QueuedCall, RunMember {
   /** The call ID is made only now, because a node refuses an old one. */
   sendAlone(): void {
     const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
+    // Rule R4: A write gets an ID of its own, also if it has been in a run before.
     if (callMs !== undefined) {
       const clock = clockOf(this.#scope);
       this.#callMadeAt = clock.now();
@@ -183,32 +186,36 @@ export class Call<T> implements QueuedCall, RunMember {
   }
 
   #submit(request: ClientRequest): void {
+    assert(!this.#isDone, "a call is sent after it has ended");
     const { kindCheck } = this;
     const sent =
       kindCheck?.isVerified === false ? { ...request, statedKind: kindCheck.kind } : request;
     this.#id = this.#scope.backend.submit(sent, this.#onOutcome, this.#client);
   }
 
-  /** The backend's callback. It must not throw, because the error would not reach the caller. */
+  /** The backend's callback. An error that it throws does not reach the caller. */
   readonly #onOutcome = (outcome: CallOutcome): void => {
     // The call was aborted while this outcome was queued.
     if (this.#isDone) return;
     const caller = this.#caller;
     if (outcome.kind === "failed" && !this.#isResult(outcome)) return this.#onFailed(outcome);
     this.#cleanUp(true);
+    let value: T;
     try {
       this.kindCheck?.verify(this.kindCheck.kind);
-      if (outcome.kind === "failed") caller.resolve(caller.readConflict!(outcome.context));
-      else caller.resolve(caller.read(outcome, this.#request));
+      if (outcome.kind === "failed") value = caller.readConflict!(outcome.context);
+      else value = caller.read(outcome, this.#request);
     } catch (error) {
-      this.#caller.reject(error);
+      return caller.reject(error);
     }
+    // If this throws, the call must not be rejected too, or a gateway would repeat its run.
+    caller.resolve(value);
   };
 
-  /** A conflict that is not settled may have been caused by an earlier attempt of this call. */
   #isResult({ code, isSettled }: CallFailure): boolean {
     if (code !== "CONFLICT" || this.#caller.readConflict === undefined) return false;
     if (isSettled === true || this.#request.call === undefined) return true;
+    // Rule R3: A conflict that is not settled may have been caused by an earlier attempt.
     return this.#retries?.failure.code !== "OUTCOME_UNKNOWN";
   }
 
@@ -250,6 +257,8 @@ export class Call<T> implements QueuedCall, RunMember {
     const callMs = this.#callMs ?? wallMsOf(this.#scope.backend);
     const request = retries.next(clock.now(), callMs, clock.random());
     if (request === undefined || !this.#canRetry) return this.fail(retries.failure);
+    const isInDoubt = retries.failure.code === "OUTCOME_UNKNOWN";
+    assert(!isInDoubt || canResend(request), "a write without a call ID is resent");
     this.#submit(request);
   }
 
@@ -267,6 +276,7 @@ export class Call<T> implements QueuedCall, RunMember {
   }
 
   #cleanUp(wasServed: boolean): void {
+    assert(!this.#isDone, "a call has ended twice");
     this.#isDone = true;
     this.#cancelRetry?.();
     this.#signal?.removeEventListener("abort", this.#onAbort!);

@@ -159,6 +159,7 @@ export class Retries {
     const timeoutMs = leftMs === Infinity ? 0 : leftMs;
     const { code, needed = 0 } = this.#failure ?? {};
     if (code !== "OUTCOME_UNKNOWN") this.#callMadeAt = now;
+    // Rule R1: A resend keeps the ID. Rule R4: An attempt after any other failure has a new one.
     this.#call &&=
       code === "OUTCOME_UNKNOWN"
         ? { ...this.#call, isResent: true }
@@ -211,12 +212,9 @@ export class Retries {
     return true;
   }
 
-  /**
-   * Records a failure. After OUTCOME_UNKNOWN, only a settled failure may claim that the call had no
-   * effect.
-   */
   #recordFailure(failure: CallFailure): void {
     const coversCall = failure.code === "OUTCOME_UNKNOWN" || failure.isSettled === true;
+    // Rule R3: After OUTCOME_UNKNOWN, only a settled failure shows that the call had no effect.
     if (coversCall || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
   }
 }
@@ -240,9 +238,9 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * Whether a retry after this failure is equivalent to having sent the request once.
  *
  * After OUTCOME_UNKNOWN the first attempt may still run, for example on a paused node. It could do
- * so after the retry was acknowledged, and undo the writes that followed. A write is therefore
- * repeated only under its call ID.
+ * so after the retry was acknowledged, and undo the writes that followed.
  */
 export function isRetryable(code: FailureCode, { operation }: ClientRequest): boolean {
+  // Rule R2: After an unknown outcome, a write is repeated only under its call ID.
   return NO_EFFECT_CODES.has(code) || (code === "OUTCOME_UNKNOWN" && isReadOnly(operation));
 }

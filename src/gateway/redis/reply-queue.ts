@@ -6,6 +6,7 @@
  *     PING  ─▶ reply 2   ready ………………… written after reply 1
  */
 import type { SuccessOutcome } from "../../client/request/call.ts";
+import { assert } from "../../core/base/assert.ts";
 import type { Receiver } from "./session/runs.ts";
 import type { CommandSpec, StoreCall } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
@@ -74,6 +75,7 @@ class QueuedReply implements Receiver<SuccessOutcome> {
   }
 
   resolve(reply: RespReply): void {
+    assert(this.reply === undefined, "a command has got a second reply");
     try {
       this.reply = Array.isArray(reply) ? new ReplySize().add(reply) : reply;
     } catch (error) {
@@ -143,6 +145,7 @@ export class ReplyQueue {
     const { length } = this;
     let queued = this.#first;
     const now = queued?.reply === undefined ? 0 : performance.now();
+    // Rule R16: A reply that is ready waits for all earlier ones.
     while (queued?.reply !== undefined && this.#sink.isWritable) {
       this.session.server.stats.onReply(queued.command, queued.reply, now - queued.startedAt);
       if (!queued.isSuppressed) this.#sink.writeReply(queued.reply);

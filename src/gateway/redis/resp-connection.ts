@@ -5,8 +5,8 @@
  *     reader ─▶ known, allowed? ─▶ queued for EXEC
  *                     └──────────▶ run ─▶ place in the reply queue ─▶ one socket write per tick
  *
- * The commands that start together are sent as runs (`session/runs.ts`), which keep their order. A
- * command of several requests could be overtaken, so later ones wait for it, unless both only read.
+ * The commands that start together are sent as runs (`session/runs.ts`), which keep their order.
+ * `session/command-order.ts` decides which commands must wait for earlier ones.
  *
  * Commands that cannot start yet stay in the receive buffer. When that buffer is full, the
  * connection stops reading, and TCP backpressure slows the client. All buffers count toward the
@@ -40,12 +40,12 @@ import {
   type CommandResult,
   StoreCall,
 } from "./session/command-spec.ts";
+import { CommandOrder } from "./session/command-order.ts";
 import { redisKey } from "./session/redis-key.ts";
 import type { RedisSession } from "./session/session.ts";
 import type { BufferAccount, BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
 /** Receives the events of a `CommandSocket`. */
-
 interface CommandHandler extends SocketHandler {
   /** Called when data has arrived, so the reader may have complete commands. */
   onCommands(): void;
@@ -118,8 +118,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #deps: RespConnectionDeps;
   readonly #socket: CommandSocket;
   readonly #replies: ReplyQueue;
-  /** The commands that must wait until all open replies are written. */
-  #barred: "none" | "writes" | "all" = "none";
+  readonly #order: CommandOrder;
   /** The next command, if it is waiting for in-flight commands to finish. */
   #waiting: Invocation<GatewayCommand> | undefined = undefined;
   readonly #account: BufferAccount;
@@ -154,6 +153,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#deps = deps;
     this.#socket = new CommandSocket(socket, this, deps.socketEnv, UNAUTHENTICATED_LIMITS);
     this.#replies = new ReplyQueue(session, this);
+    this.#order = new CommandOrder(session.runs);
     this.#account = deps.buffers.open((reason) => this.destroy(reason));
     session.holdBytes = (bytes) => {
       this.#partialBytes += bytes;
@@ -233,6 +233,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#session.isClosing = true;
     this.#session.server.blocked.unblock(this.#session);
     this.#settle();
+    this.#session.runs.cancelPrograms();
     this.#deps.onClosed(this.#session);
   }
 
@@ -331,7 +332,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.#enqueueReply(next);
       return true;
     }
-    if (this.#waitsForStartup(next) || !this.#canStart(next)) {
+    if (this.#waitsForStartup(next) || !this.#order.tryStart(next, this.#replies.length === 0)) {
       if (this.#waiting === undefined) this.#waitingBytes = bytesOfArgs(next);
       this.#waiting = next;
       return false;
@@ -432,16 +433,6 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return true;
   }
 
-  #canStart(invocation: Invocation<GatewayCommand>): boolean {
-    const isAlone = isExclusive(invocation);
-    if (this.#replies.length === 0) {
-      this.#barred = isAlone ? "all" : "none";
-      return true;
-    }
-    if (isAlone || this.#barred === "all") return false;
-    return this.#barred === "none" || !invocation.command.flags.includes("write");
-  }
-
   #start(invocation: Invocation<GatewayCommand>): void {
     const session = this.#session;
     const { command } = invocation;
@@ -459,13 +450,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       const isProgram =
         (isBlock || command.isScript) && result instanceof Promise && session.isLinearizable;
       const onFailed = isBlock ? this.#onBlockFailed : this.#onScriptFailed;
-      // A script and a command that needs isolation have joined a run by now.
-      if (result instanceof Promise && !command.isScript && !command.needsIsolation) {
-        if (command.flags.includes("write")) this.#barred = "all";
-        else if (command.flags.includes("readonly") && this.#barred === "none") {
-          this.#barred = "writes";
-        }
-      }
+      if (result instanceof Promise) this.#order.onPending(command);
       this.#enqueueReply(isProgram ? result.catch(onFailed) : result, command);
     } catch (error) {
       this.#enqueueReply(toErrorReply(error), command);
@@ -486,6 +471,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     // The other scripts of its run fail in the meantime.
     await new Promise((resolve) => process.nextTick(resolve));
     const expendable = this.#unknownScripts-- + runs.waitingPrograms;
+    // Rule R18: Each open reply is that of a script with an unknown outcome, or of an unsent one.
     if (this.#replies.length === expendable && this.#socket.outboundBytes === 0) {
       runs.cancelPrograms();
       this.destroy("the outcome of a script is unknown");
@@ -525,7 +511,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const isSuppressed = !session.shouldReply();
     if (result instanceof StoreCall) {
       const receiver = this.#replies.add(isSuppressed, command, result);
-      if (!session.keyspace.start(result.request, receiver)) this.#barred = "all";
+      if (!session.keyspace.start(result.request, receiver)) this.#order.onLocked();
       return;
     }
     const queued = this.#replies.add(isSuppressed, command);
@@ -559,12 +545,6 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       else this.#socket.end("the client connection ended");
     }
   }
-}
-
-/** The partition of a script without keys is not known in advance. */
-function isExclusive(invocation: Invocation): boolean {
-  const { command } = invocation;
-  return command.isScript ? commandKeys(invocation).length === 0 : command.isExclusive === true;
 }
 
 function bytesOfArgs({ args }: Invocation): number {

@@ -213,7 +213,6 @@ export class RespServer implements RespServerState {
     const onClosed = (): void => {
       this.#admitted.delete(socket);
       this.channels.unsubscribeAll(session);
-      session.runs.cancelPrograms();
       this.sessions.delete(session.id);
       this.#connections.delete(session);
     };

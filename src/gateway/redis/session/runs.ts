@@ -8,7 +8,9 @@
  *     scripts and blocks whose keys are together            one transaction
  *     commands on one key each, in a Dynamo bucket          one request each, for distinct slots
  *
- * The commands that a run has not reached are the first ones of the next run.
+ * The commands that a run has not reached are the first ones of the next run. No command acts
+ * twice, because a write returns to the queue only if its run shows that it has had no effect.
+ * `Call` resends a run whose outcome is unknown. The rules are in docs/internals/safety-rules.md.
  *
  * A connection normally has its own queue. If its command has a key of the first command of a run
  * in flight, it joins that queue instead, so that the clients of a hot key share their runs.
@@ -17,6 +19,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Call, type CallScope, type SuccessOutcome } from "../../../client/request/call.ts";
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
+import { assert } from "../../../core/base/assert.ts";
 import { TransientMap } from "../../../core/base/transient-map.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { type Key, keyspaceOf } from "../../../core/model/keys/key.ts";
@@ -42,6 +45,7 @@ const NO_OPTIONS: AnyOptions = {};
 const NO_KEYS: readonly Key[] = [];
 /** A command that writes nothing is sent again this often, if the outcome of its run is unknown. */
 const READ_RETRIES = 2;
+const CLOSED = "ERR the connection is closed";
 
 /** Receives the result of a command. Neither method may throw. */
 export interface Receiver<Result> {
@@ -90,6 +94,8 @@ interface Member {
   readonly queue: RunQueue;
   readonly leave: () => void;
   open: number;
+  /** Whether one of its programs was dropped. It then stays, so that its later requests fail. */
+  isCut: boolean;
 }
 
 /** The queues of one connection. */
@@ -103,7 +109,7 @@ export class Runs {
   readonly #members: TransientMap<number, Member> = new TransientMap();
   /** The new queues, which have not sent their first run. */
   #due: RunQueue[] = [];
-  /** While commands are open, a key keeps its queue even if its bucket moves. */
+  /** It maps the keys of the open commands to their queues. */
   #partitioner: Layout["partitioner"] | undefined = undefined;
 
   constructor(session: RunsSession) {
@@ -114,6 +120,12 @@ export class Runs {
   get waitingPrograms(): number {
     return [...this.#members.entries.values()].flatMap((member) => member.queue.programsOf(member))
       .length;
+  }
+
+  /** Whether the layout has changed since the open commands got their queues. */
+  get isOutdated(): boolean {
+    const { partitioner } = this.#session.server.host.layout();
+    return this.#members.size > 0 && this.#partitioner !== partitioner;
   }
 
   add(request: ClientRequest, receiver: Receiver<SuccessOutcome>): void {
@@ -146,25 +158,26 @@ export class Runs {
   };
 
   /**
-   * Drops the waiting programs of a closed connection, whose memory no longer has a budget. Other
+   * Drops the waiting programs of a closed connection, whose memory no longer has a budget. Earlier
    * requests stay, because they may complete a command, such as the release of a popped element.
    */
   cancelPrograms(): void {
     this.flush();
-    const waiters = [...this.#members.entries.values()].flatMap((member) =>
-      member.queue.removePrograms(member),
-    );
-    for (const waiter of waiters) fail(waiter, new CommandFailure("ERR the connection is closed"));
+    const members = [...this.#members.entries.values()];
+    const waiters = members.flatMap((member) => member.queue.cutAtFirstProgram(member));
+    for (const waiter of waiters) fail(waiter, new CommandFailure(CLOSED));
   }
 
   #memberFor(key: Key, keys: readonly Key[] | undefined): Member {
     const [session, members] = [this.#session, this.#members];
+    // Rule R13: While commands are open, a key keeps its queue even if its bucket moves.
     if (members.size === 0) this.#partitioner = session.server.host.layout().partitioner;
     const partition = this.#partitioner!.of(key);
     let member = members.get(partition);
+    // Rule R9: All open commands of the connection in one partition are in one queue.
     if (member === undefined) {
       const queue = this.#queueFor(keys ?? [key]);
-      member = { session, queue, open: 0, leave: () => members.delete(partition) };
+      member = { session, queue, open: 0, isCut: false, leave: () => members.delete(partition) };
       members.set(partition, member);
     }
     return member;
@@ -190,6 +203,8 @@ class RunQueue {
   /** The first command of the run in flight, and its keys in `runsInFlight`. */
   #first: Waiter | undefined = undefined;
   #keys: readonly Key[] = NO_KEYS;
+  /** The number of requests in flight. Only a run of a Dynamo bucket has several. */
+  #openRequests = 0;
 
   constructor(server: RunsSession["server"]) {
     this.#server = server;
@@ -201,20 +216,28 @@ class RunQueue {
 
   add(waiter: Waiter): void {
     waiter.member.open++;
-    this.#waiters.push(waiter);
+    // Rule R17: A command of several requests may send this one after the connection has closed.
+    if (waiter.member.isCut) fail(waiter, new CommandFailure(CLOSED));
+    else this.#waiters.push(waiter);
   }
 
   programsOf(member: Member): readonly Waiter[] {
     return this.#waiters.filter((each) => each.member === member && each.program !== undefined);
   }
 
-  removePrograms(member: Member): readonly Waiter[] {
-    const removed = new Set(this.programsOf(member));
+  cutAtFirstProgram(member: Member): readonly Waiter[] {
+    const removed = new Set<Waiter>();
+    for (const waiter of this.#waiters.filter((each) => each.member === member)) {
+      // Rule R17: The commands behind a dropped program must not act without it.
+      member.isCut ||= waiter.program !== undefined;
+      if (member.isCut) removed.add(waiter);
+    }
     this.#waiters = this.#waiters.filter((waiter) => !removed.has(waiter));
     return [...removed];
   }
 
-  readonly sendNext = (): void => {
+  sendNext(): void {
+    assert(this.#openRequests === 0, "a queue sends a run while another one is in flight");
     const waiters = this.#waiters;
     const [first] = waiters;
     if (first === undefined) return this.#announce(undefined, NO_KEYS);
@@ -227,19 +250,19 @@ class RunQueue {
       void this.#sendPrograms(this.#take(programsThatFit(batches, partitioner)));
     } else if (catalogue.rulesOf(request.key).isLinearizable) {
       this.#announce(first, [request.key]);
-      this.#sendCommands(this.#take(commandsThatFit(alike)), this.sendNext);
+      this.#sendCommands(this.#take(commandsThatFit(alike)));
     } else {
       // A Dynamo write is never resent, so each one needs an outcome of its own.
-      const run = this.#take(commandsOfDistinctSlots(alike));
-      let open = run.length;
-      const onEnded = (): void => {
-        if (--open === 0) this.sendNext();
-      };
       this.#announce(undefined, NO_KEYS);
-      for (const waiter of run) this.#sendCommands([waiter], onEnded);
+      for (const waiter of this.#take(commandsOfDistinctSlots(alike))) this.#sendCommands([waiter]);
       this.#lengthMax = RUN_COMMANDS_MAX;
     }
-  };
+  }
+
+  #onRequestEnded(): void {
+    // Rule R9: The next run could overtake a request that is still in flight or is being retried.
+    if (--this.#openRequests === 0) this.sendNext();
+  }
 
   /** Lets the commands of these keys join this queue, instead of those of the last run. */
   #announce(first: Waiter | undefined, keys: readonly Key[]): void {
@@ -250,12 +273,13 @@ class RunQueue {
     this.#keys = keys;
   }
 
-  #sendCommands(run: readonly Waiter[], onEnded: () => void): void {
+  #sendCommands(run: readonly Waiter[]): void {
     const { scope, stats } = this.#server;
     const first = run[0]!.request;
     const later = run.length === 1 ? undefined : run.slice(1).map(({ request }) => request);
     const resolve = (done: SuccessOutcome): void => {
       const outcomes = laterOutcomesOf(done);
+      // Rule R5: The commands with an outcome have run, and the others have had no effect.
       const count = Math.min(run.length, 1 + outcomes.length);
       this.#putBack(run, count);
       for (let at = 0; at < count; at++) {
@@ -267,20 +291,22 @@ class RunQueue {
           (end(waiter) as Receiver<SuccessOutcome>).onResult(outcome);
         }
       }
-      onEnded();
+      this.#onRequestEnded();
     };
     const reject = (error: unknown): void => {
       this.#fail(run, failedBy(error, run), error);
-      onEnded();
+      this.#onRequestEnded();
     };
     const request = later === undefined ? first : runOf(first, later);
     const handler = { read: sameOutcome, resolve, reject };
+    this.#openRequests++;
     new Call(scope, request, NO_OPTIONS, handler, clientOf(run)).start();
   }
 
   async #sendPrograms(run: readonly Waiter[]): Promise<void> {
     const scope = { ...this.#server.scope, client: clientOf(run.slice(0, 1)) };
     const batches = run.map(({ program }) => program!.batch);
+    this.#openRequests++;
     try {
       const timeoutMsMax = this.#server.host.requestTimeoutMsMax;
       const { results, receipt } = await sendPrograms(
@@ -297,22 +323,23 @@ class RunQueue {
         (end(run[at]!) as Receiver<ProgramResult>).onResult(result);
       }
     } catch (error) {
-      // The programs are then sent in smaller runs, until the one at fault is alone.
+      // Rule R7: Only after a failure that rules out any effect are the programs sent in smaller
+      // runs, until the one at fault is alone.
       this.#fail(run, run.length > 1 && isProgramFault(error) ? [] : run, error);
       // The connection may now close, and cancel its programs before the next run takes them.
       if (GrammeError.is(error, "OUTCOME_UNKNOWN")) await nextTurn();
     }
-    this.sendNext();
+    this.#onRequestEnded();
   }
 
   /** Fails the `affected` commands of a run, and returns the others to the queue. */
   #fail(run: readonly Waiter[], affected: readonly Waiter[], error: unknown): void {
     const failed = new Set(affected);
     if (GrammeError.is(error, "OUTCOME_UNKNOWN")) {
-      // A repeated read must not see a write that its connection has sent after it.
       const writers = new Set<Member>();
       for (const waiter of affected.toReversed()) {
         if (waiter.retriesLeft === 0) writers.add(waiter.member);
+        // Rule R11: A repeated read must not see a write that its connection has sent after it.
         if (writers.has(waiter.member)) continue;
         waiter.retriesLeft--;
         failed.delete(waiter);
@@ -334,13 +361,15 @@ class RunQueue {
   #putBack(run: readonly Waiter[], count: number): void {
     const reached = count < run.length ? 2 * count : 2 * Math.max(count, this.#lengthMax);
     this.#lengthMax = Math.max(1, Math.min(reached, RUN_COMMANDS_MAX));
+    // Rule R10: These commands are older than all that have arrived since the run was sent.
     if (count < run.length) this.#waiters.unshift(...run.slice(count));
   }
 }
 
 /** Counts a command as ended, and returns the receiver of its result. */
 function end({ member, receiver }: Waiter): Waiter["receiver"] {
-  if (--member.open === 0) member.leave();
+  assert(member.open > 0, "a command has ended twice");
+  if (--member.open === 0 && !member.isCut) member.leave();
   return receiver;
 }
 
@@ -371,6 +400,7 @@ function sameOutcome(done: SuccessOutcome): SuccessOutcome {
 /** Returns the commands that fail with the request of their run. The others have not been tried. */
 function failedBy(error: unknown, run: readonly Waiter[]): readonly Waiter[] {
   const code = GrammeError.is(error) ? error.code : undefined;
+  // Rule R7: Any command of a run with an unknown outcome may have acted.
   if (code === "OUTCOME_UNKNOWN" || code === "QUORUM_NOT_MET") return run;
   if (code !== "OVERLOADED" && code !== "UNAVAILABLE") return run.slice(0, 1);
   // The call has been retried for seconds, which must not be repeated for each command. A node that
@@ -390,6 +420,7 @@ function alikeOf(waiters: readonly Waiter[], lengthMax: number): readonly Waiter
   for (; count < Math.min(waiters.length, lengthMax); count++) {
     const next = waiters[count]!;
     const isAlike = (next.program === undefined) === (program === undefined);
+    // Rule R6: The commands of a run share the bucket, the token and the options of the first one.
     if (!isAlike || !next.request.key.startsWith(keyspace)) break;
     if (!mayShareRuns(member.session, next.member.session)) break;
   }
@@ -406,7 +437,6 @@ function commandsThatFit(waiters: readonly Waiter[]): number {
   return count;
 }
 
-/** Concurrent requests may overtake each other, which matters within a slot unless both read. */
 function commandsOfDistinctSlots(waiters: readonly Waiter[]): number {
   if (waiters.length === 1) return 1;
   const isWritten = new Map<number, boolean>();
@@ -414,6 +444,7 @@ function commandsOfDistinctSlots(waiters: readonly Waiter[]): number {
     const [slot, writes] = [slotOf(key), !isReadOnly(operation)];
     const wasWritten = isWritten.get(slot);
     isWritten.set(slot, writes);
+    // Rule R12: Concurrent requests may overtake each other, which matters unless both only read.
     return wasWritten !== undefined && (wasWritten || writes);
   });
   return count < 0 ? waiters.length : count;
