@@ -48,11 +48,23 @@ async function run({ test, mutant, stepsMax }: Trial): Promise<TrialResult> {
   const probes = new Probes(mutant, stepsMax);
   Object.assign(globalThis, { probes });
   const before = process.cpuUsage();
-  const failure = await collected[test]!.run().then(
-    () => undefined,
-    (error: unknown) => String(error),
-  );
+  const failure = await failureOf(collected[test]!.run());
   const cpuMs = process.cpuUsage(before).user / 1_000;
   const { steps, effective, invalid } = probes;
   return { failure, cpuMs, steps, effective: [...effective], invalid: [...invalid] };
+}
+
+/** A test that waits for a promise while nothing else is left to run fails at once. */
+function failureOf(test: Promise<void>): Promise<string | undefined> {
+  return new Promise<string | undefined>((resolve) => {
+    process.channel!.unref();
+    process.once("beforeExit", () => {
+      resolve("the test never ends");
+      process.channel!.ref();
+    });
+    test.then(
+      () => resolve(undefined),
+      (error: unknown) => resolve(String(error)),
+    );
+  }).finally(() => process.removeAllListeners("beforeExit").channel!.ref());
 }

@@ -11,6 +11,26 @@ export interface Target {
 
 export const TARGETS: readonly Target[] = [
   {
+    sources: [
+      "src/client/remote/request-table.ts",
+      "src/client/request/call-runs.ts",
+      "src/client/request/call.ts",
+      "src/core/retry/retries.ts",
+      "src/gateway/redis/reply-queue.ts",
+      "src/gateway/redis/session/command-order.ts",
+      "src/gateway/redis/session/program-requests.ts",
+      "src/gateway/redis/session/runs.ts",
+    ],
+    tests: [
+      "src/client/remote/request-table.test.ts",
+      "src/client/request/call-runs.test.ts",
+      "src/client/request/call.test.ts",
+      "src/core/retry/retries.test.ts",
+      "src/gateway/redis/reply-queue.test.ts",
+      "test/quick/rules/runs-",
+    ],
+  },
+  {
     sources: ["src/core/commit-log/", "src/core/protocol/ballot.ts"],
     tests: [
       "src/core/commit-log/",

@@ -136,9 +136,9 @@ function checkPipeline(
   const replies = client.replies.toReversed();
   const progress = new Map<string, Progress>();
   const progressOf = (scope: string): Progress => {
-    if (!progress.has(scope))
-      progress.set(scope, { any: -1, write: -1, ordered: -1, isCut: false });
-    return progress.get(scope)!;
+    const known = progress.get(scope) ?? { any: -1, write: -1, ordered: -1, isCut: false };
+    progress.set(scope, known);
+    return known;
   };
   for (const [position, sent] of pipeline.entries()) {
     const { lines, accesses, bucket } = sent;

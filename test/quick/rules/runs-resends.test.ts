@@ -56,18 +56,18 @@ function start(t: TestContext, request: ClientRequest, options = {}) {
     pending,
     messages,
     send,
-    lose(at: number, state: Partial<Connection> = {}): void {
+    lose: (at: number, state: Partial<Connection> = {}): void => {
       table.onLost(Object.assign(connections[at]!, state), "reset").forEach(send);
     },
-    leave(): void {
+    leave: (): void => {
       table.prepareResend(pending);
       send();
     },
-    respond(at: number, outcome: Outcome): void {
+    respond: (at: number, outcome: Outcome): void => {
       const answered = table.onResponse(connections[at]!, messages[at]!.id, outcome, 0);
       if (answered !== undefined) table.complete(answered, outcome);
     },
-    outcomes(): readonly string[] {
+    outcomes: (): readonly string[] => {
       table.onTickEnd();
       assert.equal(table.isEmpty, outcomes.length > 0);
       return outcomes;

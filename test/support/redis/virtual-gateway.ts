@@ -115,7 +115,8 @@ export class VirtualClient {
   write(...lines: readonly string[]): void {
     const text = lines.map((line) => {
       const words = line.replace(/^SCRIPT(_RO)? /, "EVAL$1 script ").split(" ");
-      return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join("")}`;
+      const args = words.map((word) => `$${word.length}\r\n${word}\r\n`);
+      return `*${args.length}\r\n${args.join("")}`;
     });
     if (this.socket.writable) this.socket.emit("data", binaryToBytes(text.join("")));
   }
