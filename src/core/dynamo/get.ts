@@ -55,10 +55,10 @@ export class DynamoRead extends RecordRead {
     const { env, admitted } = this;
     const fallback = (this.#fallbacks ??= new FallbackSelector(env, admitted)).nextInOrder(replica);
     if (fallback === undefined) return;
-    const { id, epoch, replicas, rowId } = admitted;
+    const { id, epoch, rowId } = admitted;
     const leftMs = remainingMs(admitted, now);
     this.tracker.expectFallback(replica);
-    env.effects.send(fallback, hintRead(id, epoch, leftMs, replicas[replica]!, rowId.key));
+    env.effects.send(fallback, hintRead(id, epoch, leftMs, rowId.key));
   }
 
   /**

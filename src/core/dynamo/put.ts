@@ -182,8 +182,12 @@ export class PutOperation extends CoordinatorOperation {
       sender.hintUnacknowledged(now);
       return this.expire(now);
     }
-    env.deadlines.set(this.deadline, hasResponded ? deadlineAt : sender.fallbackAt(now));
-    if (!hasResponded) for (const replica of sender.overdue(now)) this.#handOff(now, replica);
+    if (now >= this.admitted.deadlineAt) return env.deadlines.set(this.deadline, deadlineAt);
+    env.deadlines.set(this.deadline, sender.fallbackAt(now));
+    for (const replica of sender.overdue(now)) {
+      // Rule D42: A write that has its quorum still gets to N nodes, if that many are running.
+      if (!hasResponded || sender.fallbacks.hasMore(replica)) this.#handOff(now, replica);
+    }
     this.decide(now);
   }
 

@@ -210,14 +210,14 @@ export class ReplicaHandler {
   }
 
   onHintRead(from: NodeId, message: HintReadMessage): void {
-    const { id, epoch, remainingMs, target, key } = message;
+    const { id, epoch, remainingMs, key } = message;
     const { hasExpired, handoff, effects } = this.#deps;
     if (hasExpired(remainingMs)) return this.#drop(from, "expired");
     const partition = this.#partitionOf(key);
     if (this.#bufferIfEarly(from, partition, message)) return;
     const problem = this.#epochError(partition, epoch);
     if (problem !== undefined) return this.#reject(from, id, problem);
-    effects.send(from, readResponse(id, handoff.recordFor(key, target) ?? new Uint8Array(0)));
+    effects.send(from, readResponse(id, handoff.recordOf(key) ?? new Uint8Array(0)));
   }
 
   /**

@@ -7,9 +7,12 @@
  * The leader of a commit log needs none of this for intact local rows, once a quorum has had the
  * same root of the partition (docs/internals/agreement.md).
  *
+ * A plan that may remove data from a sloppy bucket reads more than R nodes (`search.ts`).
+ *
  * A plan that only adds data may run without the quorum. It does so if the read cannot succeed, or
  * if the read is slow and the write can succeed with fewer replicas.
  */
+import { bitCount } from "../base/bit-count.ts";
 import type { Instant } from "../base/instant.ts";
 import { encodeRecord } from "../model/causality/record-codec.ts";
 import type { CausalRecord } from "../model/causality/record.ts";
@@ -27,6 +30,7 @@ import { HoldersRead } from "../quorum/reads/holders-read.ts";
 import { PageRead } from "../quorum/reads/range.ts";
 import { ReadOperation } from "../quorum/reads/read-operation.ts";
 import type { RecordRead, ReplicaRecord } from "../quorum/reads/record-read.ts";
+import { endOfWait, type FoundHints, HintsRead, isSearch } from "../quorum/reads/search.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { OpenKey } from "./open-keys.ts";
 import type { PreparedEntry } from "./prepared-entries.ts";
@@ -38,7 +42,7 @@ const READS_MAX = 16;
 const UNCONFIRMED_EXPIRY = "too few replicas are reachable to confirm that the key has expired";
 
 export type Unread = PreparedKey | PreparedRange | PreparedEntry;
-type Read = RowRead | ChunksRead | RangePageRead | HoldersRead;
+type Read = RowRead | ChunksRead | RangePageRead | HoldersRead | HintsRead;
 const NONE: never[] = [];
 
 export class PrepareReads {
@@ -123,7 +127,8 @@ export class PrepareReads {
     this.#running = NONE;
   }
 
-  #readKey(now: Instant, key: PreparedKey): void {
+  /** `hints` is set for the last step of a search. */
+  #readKey(now: Instant, key: PreparedKey, hints?: FoundHints): void {
     const { env, admitted, term } = this.#prepare;
     const collection = key.collection(now);
     const disconnected = admitted.replicas.filter((node) => {
@@ -142,6 +147,7 @@ export class PrepareReads {
       if (failure !== undefined && (isRequired || failure.code !== "QUORUM_NOT_MET")) {
         return this.#onEnded(at, failure);
       }
+      if (read instanceof SearchRead && read.needsHints) return this.#readHints(at, key);
       key.readAt = generationOf(collection) ?? -1;
       key.isReadByQuorum = failure === undefined;
       // The log has already put the rows of a linearizable bucket on a majority.
@@ -151,10 +157,25 @@ export class PrepareReads {
       this.#onEnded(at);
     };
     const part = this.#partOf(now, key.key, collection === undefined && key.row() === DAMAGED);
-    const read: RowRead | ChunksRead = collection
-      ? new ChunksRead(env, part, onRead, () => this.#hasAgreedChunks(key, collection))
-      : new RowRead(env, part, new this.#KeyRead(env, part), key.open, !this.needsQuorum, onRead);
+    let read: RowRead | ChunksRead;
+    if (collection !== undefined) {
+      read = new ChunksRead(env, part, onRead, () => this.#hasAgreedChunks(key, collection));
+    } else if (this.needsQuorum && isSearch(env, admitted)) {
+      // The digest of a forwarder is older than the hints, so it must not stand for its replica.
+      const own = hints === undefined ? part : { ...part, forwarderDigest: undefined };
+      read = new SearchRead(env, own, new this.#KeyRead(env, own), key.open, onRead, hints);
+    } else {
+      const keyRead = new this.#KeyRead(env, part);
+      read = new RowRead(env, part, keyRead, key.open, !this.needsQuorum, onRead);
+    }
     this.#run(now, read);
+  }
+
+  #readHints(now: Instant, key: PreparedKey): void {
+    // Rule D41: The replicas are read again after the fallbacks. A fallback removes a hint only
+    // once its replica has it, so a write that has moved between two reads is found by the last.
+    const onHints = (at: Instant, hints: FoundHints): void => this.#readKey(at, key, hints);
+    this.#run(now, new HintsRead(this.#prepare.env, this.#partOf(now, key.key, false), onHints));
   }
 
   /** Rows that have lost writes, or that contradict each other, need a sync in any case. */
@@ -189,7 +210,7 @@ export class PrepareReads {
   }
 
   #run(now: Instant, read: Read): void {
-    this.#running = [...this.#running, read];
+    this.#running = [...this.#running.filter(({ hasResponded }) => !hasResponded), read];
     this.#prepare.env.startPart(now, read);
   }
 
@@ -354,6 +375,55 @@ class RowRead extends ReadOperation<ReplicaRecord> {
     this.env.localReplica.repair(this.admitted.rowId, { record, bytes: encodeRecord(record) });
     this.#open.known = this.#open.known.join(record);
     this.#open.onChanged();
+  }
+}
+
+/** The first or the last step of a search, which reads all replicas. See `search.ts`. */
+class SearchRead extends RowRead {
+  /** Whether the first step has ended without a response from some replica. */
+  needsHints = false;
+  readonly #hints: FoundHints | undefined;
+  #quorumAt: Instant | undefined = undefined;
+
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    read: RecordRead,
+    open: OpenKey,
+    onRead: OnRead,
+    hints: FoundHints | undefined,
+  ) {
+    super(env, admitted, read, open, false, onRead);
+    this.#hints = hints;
+  }
+
+  override onDeadline(now: Instant): void {
+    if (this.#quorumAt === undefined) super.onDeadline(now);
+    else this.proceed(now);
+  }
+
+  protected override proceed(now: Instant): void {
+    if (!this.hasResponded) this.quorumRead.askAll(now);
+    super.proceed(now);
+  }
+
+  protected override onQuorum(now: Instant): void {
+    const { env, admitted, quorumRead } = this;
+    const { counted, acked, replicaCount } = quorumRead.tracker;
+    const missing = bitCount(counted & ~acked & ~(-1 << replicaCount));
+    const hints = this.#hints;
+    // Rule D40: An acknowledged write is on W nodes, one of them a replica. The search goes on
+    // while the nodes that have not responded could be those.
+    const mayMiss = missing > 0 && missing + (hints?.missing ?? Infinity) >= admitted.writeNeeded;
+    if (mayMiss && !quorumRead.isComplete) {
+      const last = hints ? admitted.replicas.filter((_, at) => quorumRead.isAwaited(at)) : [];
+      const until = endOfWait(env, admitted, (this.#quorumAt ??= now), last);
+      if (now < until) return env.deadlines.set(this.deadline, until);
+    }
+    this.needsHints = mayMiss && hints === undefined;
+    const merged = quorumRead.merged();
+    const all = hints === undefined ? merged : merged.join(hints.record);
+    this.succeed(now, all, all === merged ? quorumRead.upToDateMask() : 0);
   }
 }
 

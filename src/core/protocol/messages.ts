@@ -16,7 +16,7 @@
  *        │◀──────────── write-ack, from each ─│
  *        │                                 fallback
  *        │── hint (delta, target) ───────────▶│  stores it for the target; returns write-ack
- *        │── hint-read (target) ─────────────▶│  returns read-response if it has a hint
+ *        │── hint-read ──────────────────────▶│  returns read-response if it has a hint
  *        │◀──────────────────────── rejected ─│  see REJECT_REASONS
  *
  *     other node                           replica
@@ -237,13 +237,12 @@ export interface HintMessage extends WrittenRows {
   readonly stamp: number;
 }
 
-/** Reads the hint that a fallback stores for this key and target replica. */
+/** Reads the hint that a fallback stores for this key, whichever replicas it is for. */
 export interface HintReadMessage {
   readonly kind: "hint-read";
   readonly id: number;
   readonly epoch: number;
   readonly remainingMs: number;
-  readonly target: NodeId;
   readonly key: Key;
 }
 
@@ -427,10 +426,9 @@ export function hintRead(
   id: number,
   epoch: number,
   remainingMs: number,
-  target: NodeId,
   key: Key,
 ): HintReadMessage {
-  return { kind: "hint-read", id, epoch, remainingMs, target, key };
+  return { kind: "hint-read", id, epoch, remainingMs, key };
 }
 
 export function ping(id: number): PingMessage {

@@ -151,7 +151,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       [messages.write(7, 1, 0, 9, KEY, BYTES, MORE_ROWS), messages.write(8, 1, 0, 9, KEY, BYTES)],
     ),
   ],
-  ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
+  ["hinted-ask", messages.hintRead(7, 1, 0, KEY)],
   ["ping", messages.ping(7)],
   ["pong", messages.pong(ID)],
   ["ask-get", messages.forwardRequest(clientRequest({ id: 1, operation: "get", key: KEY }))],

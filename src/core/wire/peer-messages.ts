@@ -97,7 +97,7 @@ export const PEER_MESSAGES: MessageTable<PeerMessage> = new MessageTable<PeerMes
     },
     isValid: (hint) => !repeatsKey(hint.key, hint.more),
   },
-  "hint-read": { code: 24, fields: { ...readHead, target: nodeName, key } },
+  "hint-read": { code: 24, fields: { ...readHead, key } },
   "conflict-ack": { code: 25, fields: { id: u64, seen: context } },
   ping: { code: 28, fields: { id: u64 } },
   pong: { code: 29, fields: { id: u64 } },

@@ -113,7 +113,7 @@ test("sloppy quorums: a write does not discard a key whose TTL the dead replicas
     const cluster = fiveNodes();
     const count = command(cluster, "a", `sadd ${members}`);
     command(cluster, "a", "pexpire 100");
-    kill(cluster, "c");
+    kill(cluster, "c", "x", "y");
     assert.equal(command(cluster, "a", "pexpire 60000"), 1);
     kill(cluster, "a", "b");
     for (const fallback of "xy") cluster.connect("c", fallback);

@@ -27,6 +27,8 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "conflict-ack-ignored": 2,
   "counter-overwrites-siblings": 3,
   "cursor-lacks-sequences": 12,
+  "delete-covers-unseen-writes": 7,
+  "delete-ignores-hints": 3,
   "feed-ignores-copysets": 6,
   "feed-skips-any-members": 14,
   "feed-trusts-old-entries": 3,

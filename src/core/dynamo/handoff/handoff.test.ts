@@ -107,8 +107,8 @@ test("handoff: drop deletes the hints of one target only", () => {
   fixture.pass(1_000);
   assert.equal(fixture.hintsFor("a"), undefined);
   assert.equal(fixture.hintsFor("b")?.keys, 10);
-  assert.equal(fixture.handoff.recordFor(keyOf("b", "k1"), nodeId("a")), undefined);
-  assert.notEqual(fixture.handoff.recordFor(keyOf("b", "k1"), nodeId("b")), undefined);
+  assert.equal(fixture.handoff.recordOf(keyOf("b", "k10")), undefined);
+  assert.notEqual(fixture.handoff.recordOf(keyOf("b", "k1")), undefined);
   assert.equal(fixture.deadlines.count, 0);
 });
 

@@ -204,8 +204,8 @@ export class Handoff implements Subsystem, DeadlineTarget {
     return this.#deps.isConnected(peer) ? now : (this.#downSince.get(peer) ?? this.#startedAt);
   }
 
-  recordFor(key: Key, target: NodeId): Uint8Array | undefined {
-    return this.#hints.recordFor(this.#partitionOf(key), key, target);
+  recordOf(key: Key): Uint8Array | undefined {
+    return this.#hints.recordOf(this.#partitionOf(key), key);
   }
 
   /**

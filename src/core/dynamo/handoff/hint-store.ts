@@ -171,6 +171,11 @@ export class HintStore {
     return hint?.targets.includes(target) === true ? hint.record : undefined;
   }
 
+  /** Like `recordFor`, for any target. */
+  recordOf(partition: number, key: Key): Uint8Array | undefined {
+    return this.#read(partition, key)?.record;
+  }
+
   /**
    * Whether a hint exists for this key, for any target. An unreadable row counts, because it may
    * become readable. It is also removed, so the next call returns false.

@@ -128,6 +128,15 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#query(now, replica);
   }
 
+  /** Queries the remaining replicas, except those that were found to be refilling. */
+  askAll(now: Instant): void {
+    for (;;) {
+      const replica = this.#cheapest(now, this.tracker.counted);
+      if (replica < 0) return;
+      this.#query(now, replica);
+    }
+  }
+
   /** Queries all remaining replicas. */
   speculate(now: Instant): void {
     this.#retryLocal();

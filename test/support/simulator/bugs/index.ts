@@ -12,6 +12,7 @@ import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { BATCH_ACK_BUGS } from "./batch-ack-bugs.ts";
+import { DELETE_BUGS } from "./delete-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { INDEX_BUGS } from "./index-bugs.ts";
@@ -53,6 +54,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...TRANSACTION_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
+  ...DELETE_BUGS,
   ...EVICTION_BUGS,
   ...CLUSTER_BUGS,
   ...STORAGE_BUGS,

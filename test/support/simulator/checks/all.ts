@@ -17,6 +17,7 @@ import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./storage/convergence.ts";
 import { dotUniqueness } from "./storage/dot-uniqueness.ts";
 import { eviction } from "./storage/eviction.ts";
+import { effectiveDeletes } from "./effective-deletes.ts";
 import { expiry } from "./expiry.ts";
 import { retryBudgets } from "./traffic/retry-budgets.ts";
 import { recordGrowth } from "./storage/record-growth.ts";
@@ -82,6 +83,7 @@ const VERSION_CHECKERS = [
   hintDurability,
   sessions,
   regularReads,
+  effectiveDeletes,
   replayedValues,
   expiry,
   recordGrowth,

@@ -1,0 +1,213 @@
+/** The search of a delete, on the replicas a, b and c and the fallbacks x and y. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { callOf } from "#src/core/commands/command.ts";
+import { commandNamed } from "#src/core/commands/table.ts";
+import { type ClientRequestInit, operationOf } from "#src/core/protocol/requests.ts";
+import {
+  bytesOf,
+  type ClusterOptions,
+  KEY,
+  kindOrCode,
+  SmallCluster,
+} from "../../support/scenarios/small-cluster.ts";
+
+const WITH_HINTS = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 };
+
+function fiveNodes(options: ClusterOptions = {}): SmallCluster {
+  return new SmallCluster({ others: 2, ...options, config: { ...WITH_HINTS, ...options.config } });
+}
+
+function setLinks(cluster: SmallCluster, change: "connect" | "disconnect", names: string): void {
+  for (const name of names) {
+    for (const other of cluster.names) if (other !== name) cluster[change](name, other);
+  }
+}
+
+/** Stores a value on c and in the hints of x and y, while a and b are cut off. */
+function withValueOnC(options?: ClusterOptions): SmallCluster {
+  const cluster = fiveNodes(options);
+  setLinks(cluster, "disconnect", "ab");
+  assert.equal(kindOrCode(cluster.put("c", "value")), "stored");
+  setLinks(cluster, "connect", "ab");
+  cluster.run();
+  assert.deepEqual([cluster.at("a").values(), cluster.at("b").values()], [[], []]);
+  return cluster;
+}
+
+function exchange(cluster: SmallCluster, node: string): void {
+  cluster.deliver({ from: "a", to: node });
+  cluster.deliver({ from: node, to: "a" });
+}
+
+/** Checks that the delete has found the value, and that no replica keeps it in the end. */
+function assertDeleted(cluster: SmallCluster, id: number): void {
+  const outcome = cluster.reply(id);
+  assert.ok(outcome.kind === "deleted" && outcome.existed, JSON.stringify(outcome));
+  setLinks(cluster, "connect", "cxy");
+  cluster.run();
+  assert.equal(kindOrCode(cluster.get("a", { r: "all" })), "not-found");
+  for (const name of "abc") assert.deepEqual(cluster.at(name).values(), [], name);
+}
+
+function sentBy(cluster: SmallCluster, options: Partial<ClientRequestInit>): string[] {
+  cluster.submit("a", { operation: "delete", ...options });
+  return cluster.waiting().map(({ message, to }) => `${message.kind} ${to}`);
+}
+
+test("rule D40: a delete waits for the only replica that has an acknowledged put", () => {
+  const cluster = withValueOnC();
+  setLinks(cluster, "disconnect", "xy");
+  const id = cluster.submit("a", { operation: "delete" });
+  exchange(cluster, "b");
+  cluster.advance(19);
+  assert.equal(cluster.waiting({ kind: "read" }).length, 1, "it has not begun to read again");
+  cluster.run();
+  assertDeleted(cluster, id);
+});
+
+test("rule D40: a delete finds a put in the hint of any fallback while its replica is down", () => {
+  for (const down of ["c", "cx", "cy"]) {
+    const cluster = withValueOnC();
+    setLinks(cluster, "disconnect", down);
+    const id = cluster.submit("a", { operation: "delete" });
+    cluster.run();
+    assertDeleted(cluster, id);
+  }
+});
+
+test("rule D40: a delete waits longer for a slow replica if a fallback is down too", () => {
+  for (const down of ["x", "xy"]) {
+    const cluster = withValueOnC();
+    setLinks(cluster, "disconnect", down);
+    const id = cluster.submit("a", { operation: "delete" });
+    cluster.runFor(20, "c");
+    const late = [];
+    while (cluster.waiting().length > 0) {
+      late.push(...cluster.drop({ to: "c" }));
+      cluster.deliver();
+    }
+    cluster.runFor(130, "c");
+    assert.ok(!cluster.replies.has(id));
+    cluster.transit.push(...late);
+    cluster.run();
+    assertDeleted(cluster, id);
+  }
+});
+
+test("search: a silent replica does not fail a delete", () => {
+  const cluster = fiveNodes();
+  setLinks(cluster, "disconnect", "xy");
+  const id = cluster.submit("a", { operation: "delete" });
+  cluster.runFor(250, "c");
+  assert.equal(kindOrCode(cluster.reply(id)), "deleted");
+});
+
+test("rule D41: a delete finds a hint that is delivered between its reads", () => {
+  const cluster = fiveNodes({ config: { hintDeliveryDelayMs: 50 } }).start();
+  setLinks(cluster, "disconnect", "by");
+  cluster.disconnect("a", "c");
+  assert.equal(kindOrCode(cluster.put("c", "value", { forwarded: true })), "stored");
+  setLinks(cluster, "connect", "b");
+  setLinks(cluster, "disconnect", "cy");
+  const { handoff } = cluster.at("x").node.subsystems;
+  const target = cluster.names.find((name) => handoff.hasHintsFor(name))!;
+  cluster.disconnect("x", target);
+  cluster.connect("x", target);
+  const id = cluster.submit("a", { operation: "delete" });
+  exchange(cluster, "b");
+  const asked = cluster.drop({ kind: "hint-read" });
+  assert.equal(asked.length, 1);
+  cluster.runFor(150);
+  assert.deepEqual(cluster.at(target).values(), ["value"]);
+  assert.equal(handoff.recordOf(KEY), undefined);
+  cluster.transit.push(...asked);
+  cluster.run();
+  assertDeleted(cluster, id);
+});
+
+test("rule D42: a put that has its quorum gives a hint to a fallback for a silent replica", () => {
+  const cluster = fiveNodes();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("value") });
+  cluster.runFor(190, "c");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  assert.deepEqual(cluster.at("a").eventsOf("fallback-requested"), []);
+  cluster.advance(20);
+  const [first] = cluster.drop({ kind: "hint" });
+  cluster.runFor(220, "c");
+  const holders = ["a", "x", "y"].filter((name) =>
+    cluster.at(name).node.subsystems.handoff.recordOf(KEY),
+  );
+  assert.deepEqual(holders, [first!.to === "x" ? "y" : "x"], "a silent fallback is replaced");
+});
+
+test("search: a put without fallbacks stores its own hint only at its timeout", () => {
+  const cluster = fiveNodes({ others: 0 });
+  const { handoff } = cluster.at("a").node.subsystems;
+  cluster.submit("a", { operation: "put", value: bytesOf("value") });
+  cluster.runFor(990, "c");
+  assert.equal(handoff.recordOf(KEY), undefined);
+  cluster.runFor(20, "c");
+  assert.notEqual(handoff.recordOf(KEY), undefined);
+});
+
+test("search: a silent replica delays a delete only briefly", () => {
+  const cluster = withValueOnC();
+  const id = cluster.submit("a", { operation: "delete" });
+  cluster.runFor(30, "c");
+  assertDeleted(cluster, id);
+});
+
+test("search: a delete waits for a slow fallback, but not for a silent one", () => {
+  const cluster = withValueOnC();
+  setLinks(cluster, "disconnect", "cy");
+  const id = cluster.submit("a", { operation: "delete" });
+  exchange(cluster, "b");
+  const asked = cluster.drop({ kind: "hint-read" });
+  cluster.runFor(150);
+  cluster.transit.push(...asked);
+  cluster.run();
+  assertDeleted(cluster, id);
+
+  setLinks(cluster, "disconnect", "c");
+  const next = cluster.submit("a", { operation: "delete" });
+  cluster.runFor(200, "x");
+  assert.equal(kindOrCode(cluster.reply(next)), "deleted");
+});
+
+test("search: the removal of a member finds it in a hint", () => {
+  const cluster = fiveNodes();
+  const run = (at: string, name: string): unknown => {
+    const body = callOf(commandNamed(name)!, [bytesOf("member")]);
+    const outcome = cluster.do(at, { operation: operationOf(body), body });
+    return outcome.kind === "reply" && outcome.reply;
+  };
+  setLinks(cluster, "disconnect", "ab");
+  assert.equal(run("c", "sadd"), 1);
+  setLinks(cluster, "connect", "ab");
+  setLinks(cluster, "disconnect", "c");
+  assert.equal(run("a", "srem"), 1);
+  assert.equal(run("a", "srem"), 0);
+});
+
+test("search: a delete without a fault takes one round of reads, and asks no fallback", () => {
+  const cluster = fiveNodes();
+  cluster.put("a", "value");
+  assert.deepEqual(sentBy(cluster, {}).sort(), ["read b", "read c"]);
+  exchange(cluster, "b");
+  exchange(cluster, "c");
+  assert.deepEqual(
+    new Set(cluster.waiting().map(({ message }) => message.kind)),
+    new Set(["write"]),
+  );
+});
+
+test("search: other deletes read only their quorum", () => {
+  const reads = (cluster: SmallCluster, options: Partial<ClientRequestInit> = {}): number =>
+    sentBy(cluster, options).filter((sent) => sent.startsWith("read")).length;
+  assert.equal(reads(fiveNodes(), { r: 1 }), 0);
+  assert.equal(reads(fiveNodes({ others: 0 })), 1);
+  assert.equal(reads(fiveNodes({ config: { hintedHandoff: false } })), 1);
+  assert.equal(reads(fiveNodes({ bucket: { kind: "dynamo", quorums: "strict" } })), 1);
+  assert.equal(reads(fiveNodes({ bucket: { kind: "dynamo", conflicts: "siblings" } })), 1);
+});
