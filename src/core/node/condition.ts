@@ -40,6 +40,8 @@ export interface CoreCondition {
   /** The levels of the requests that set none. */
   readonly r: DefaultLevel;
   readonly w: DefaultLevel;
+  /** Without hinted handoff, no fallback counts toward a quorum. */
+  readonly usesHints: boolean;
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -119,6 +121,7 @@ export const NO_REQUESTS: RequestCounts = { succeeded: 0, failed: 0, overdue: 0 
 export const HEALTHY: Omit<NodeCondition, "id"> = {
   r: "quorum",
   w: "quorum",
+  usesHints: true,
   disconnected: [],
   full: null,
   isSlow: false,

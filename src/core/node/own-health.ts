@@ -26,6 +26,7 @@ export function conditionOf(node: Subsystems, now: Instant, isStarted: boolean):
     id,
     r: node.deps.config.r,
     w: node.deps.config.w,
+    usesHints: node.deps.config.hintedHandoff,
     disconnected,
     full: node.deps.rows.isFull === true ? "disk" : null,
     isSlow: node.slowNodes.isSlow(now, id),

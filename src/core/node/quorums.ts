@@ -2,11 +2,15 @@
  * Predicts which partitions lack a quorum. The verdict, `safe-to-stop` and readiness all use
  * `lacksQuorum`, and differ only in the replicas that they count.
  */
+import { DEFAULT_BUCKET } from "../model/buckets/catalogue.ts";
+import { keyspace } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel, levelCount } from "../model/buckets/level.ts";
 import { type NodeId, nodeOf } from "../model/node-id.ts";
 import { regionsOf } from "../model/ring/regions.ts";
 import { type DefaultLevel, type NodeCondition, writeDefectOf } from "./condition.ts";
+
+const MAJORITY = { level: "quorum", isSloppy: false } as const;
 
 export interface QuorumRule {
   /** Like a request, the rule applies it to the replicas that each partition has right now. */
@@ -16,6 +20,51 @@ export interface QuorumRule {
   readonly counts: (member: string, partition: number) => boolean;
   /** Without it, all members that count are connected to each other. */
   readonly links?: Links;
+  /**
+   * Makes the quorum sloppy. A fallback then stands in for each of these replicas, and for each one
+   * to which the coordinator has no connection. `counts` applies to the fallbacks too.
+   */
+  readonly needsFallback?: ((member: string) => boolean) | undefined;
+  /** The only partition to which the rule applies, if its buckets are in a group. */
+  readonly partition?: number | undefined;
+}
+
+/** What the reads or the writes of some buckets need, unless a request sets its own level. */
+export interface Requirement extends Pick<QuorumRule, "level" | "region" | "partition"> {
+  /** Describes these buckets in a message. */
+  readonly buckets: string;
+  readonly access: "r" | "w";
+  readonly isSloppy: boolean;
+}
+
+export const LINEARIZABLE_BUCKETS = "linearizable buckets";
+
+/**
+ * Returns the distinct requirements of the buckets that are in use. These are `default`, the
+ * declared buckets, and all other linearizable buckets once a commit log exists.
+ */
+export function requirementsOf(
+  { catalogue, partitioner }: Layout,
+  conditions: readonly NodeCondition[],
+): readonly Requirement[] {
+  const all: Requirement[] = [];
+  const names = new Set([DEFAULT_BUCKET, ...catalogue.entries.map(([name]) => name)]);
+  const dynamo = [...names].filter((name) => !catalogue.rules(name).isLinearizable);
+  const usesLogs = dynamo.length < names.size || conditions.some((each) => each.usesLogs);
+  for (const access of ["r", "w"] as const) {
+    for (const name of dynamo) {
+      const own = catalogue.get(name)?.[access];
+      const quorums = catalogue.get(name)?.quorums ?? "sloppy";
+      const buckets = `buckets with ${own ? `${access} ${own}` : `${quorums} quorums`}`;
+      const partition = partitioner.groupPartitionOf(keyspace(name, "plain"));
+      for (const level of own ? [own] : levelsOf(conditions, access)) {
+        const isSloppy = quorums === "sloppy" && conditions.every(({ usesHints }) => usesHints);
+        all.push({ buckets, access, level, isSloppy, partition });
+      }
+    }
+    if (usesLogs) all.push({ buckets: LINEARIZABLE_BUCKETS, access, ...MAJORITY });
+  }
+  return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()];
 }
 
 /** The connections between the running members. */
@@ -56,6 +105,11 @@ export class Links {
     );
   }
 
+  /** The members to which clients send their requests. */
+  get entries(): readonly NodeId[] {
+    return [...this.#missing.keys()].filter((id) => this.coordinates(id)) as NodeId[];
+  }
+
   /** Whether the member can get requests from a client that is not on an isolated node. */
   coordinates(member: string): boolean {
     return this.#missing.has(member) && !this.isolated.has(nodeOf(member));
@@ -84,32 +138,42 @@ export class Links {
 }
 
 /**
- * Any owner may coordinate a request, so each of them must reach a quorum. While the partition
- * moves, it must also reach a quorum of the co-owners. Without `region`, a local level is met if
- * any region meets it.
+ * Any owner may coordinate a request, so each of them must reach a quorum, and every other node
+ * must reach one of them. While the partition moves, a coordinator must also reach a quorum of the
+ * co-owners. Without `region`, a local level is met if any region meets it.
  */
 export function lacksQuorum(layout: Layout, partition: number, rule: QuorumRule): boolean {
-  const { level, region, counts, links } = rule;
-  const { owners, coOwners } = layout.holders(partition);
+  const { level, region, counts, links, needsFallback } = rule;
+  if (partition !== (rule.partition ?? partition)) return false;
+  const { owners, coOwners, all } = layout.holders(partition);
   const within = (ids: readonly NodeId[], name: string | undefined): readonly NodeId[] =>
     name === undefined ? ids : ids.filter((id) => layout.regionOf(id) === name);
   const hasQuorumIn = (name: string | undefined, coordinator: NodeId | undefined): boolean => {
-    const reached = (ids: readonly NodeId[]): number => {
-      let count = 0;
-      for (const id of ids) {
-        if (counts(id, partition) && (!coordinator || links!.connects(coordinator, id))) count++;
-      }
-      return count;
+    const isLinked = (id: NodeId): boolean => !coordinator || links!.connects(coordinator, id);
+    const isUsable = (id: NodeId): boolean => counts(id, partition) && isLinked(id);
+    const reaches = (ids: readonly NodeId[], needed: number): boolean => {
+      const count = ids.filter(isUsable).length;
+      // Even a sloppy quorum needs one replica.
+      if (count >= needed || count === 0 || needsFallback === undefined) return count >= needed;
+      // Each fallback stands in for one replica, which must be in its own region.
+      const spare = layout.nodes
+        .filter(({ id }) => !all.includes(id) && layout.isProcessFor(id, partition) && isUsable(id))
+        .map(({ id }) => layout.regionOf(id));
+      const covered = ids.filter((id) => {
+        const isMissing = !isLinked(id) || (!isUsable(id) && needsFallback(id));
+        const at = isMissing ? spare.indexOf(layout.regionOf(id)) : -1;
+        return at >= 0 && spare.splice(at, 1).length > 0;
+      });
+      return count + covered.length >= needed;
     };
     const [own, next] = [within(owners, name), within(coOwners, name)];
     // A region that is joining or leaving may lack one of the two sets.
     const hasOwn =
       own.length === 0
         ? level === "each-quorum"
-        : reached(own) >= (levelCount(level, own.length) ?? Infinity);
+        : reaches(own, levelCount(level, own.length) ?? Infinity);
     return (
-      hasOwn &&
-      (next.length === 0 || reached(next) >= (levelCount(level, next.length) ?? next.length))
+      hasOwn && (next.length === 0 || reaches(next, levelCount(level, next.length) ?? next.length))
     );
   };
   const hasQuorum = (coordinator?: NodeId): boolean => {
@@ -122,7 +186,9 @@ export function lacksQuorum(layout: Layout, partition: number, rule: QuorumRule)
   };
   if (links === undefined || links.isComplete) return !hasQuorum();
   const coordinators = within(owners, region).filter((id) => links.coordinates(id));
-  return coordinators.length === 0 || !coordinators.every(hasQuorum);
+  if (coordinators.length === 0 || !coordinators.every(hasQuorum)) return true;
+  const canForward = (id: NodeId): boolean => coordinators.some((to) => links.connects(id, to));
+  return !within(links.entries, region).every(canForward);
 }
 
 export function partitionsWhere(layout: Layout, test: (partition: number) => boolean): number[] {
@@ -174,6 +240,14 @@ export class Replicas {
 
   get(member: string): NodeCondition | undefined {
     return this.#byId.get(member);
+  }
+
+  /** A fallback never stands in for a replica that responds, even if that one is of no use. */
+  ruleOf(requirement: Omit<Requirement, "buckets">, counts: QuorumRule["counts"]): QuorumRule {
+    const needsFallback = (id: string): boolean =>
+      !this.runs(id) || (requirement.access === "w" && this.isStalled(id));
+    const rule = { ...requirement, counts, links: this.links };
+    return requirement.isSloppy ? { ...rule, needsFallback } : rule;
   }
 
   readonly runs = (member: string): boolean => this.#refilling.has(member);

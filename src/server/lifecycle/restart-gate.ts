@@ -95,8 +95,8 @@ function temporaryReasons(
 ): readonly string[] {
   const members = [own, ...others];
   const healthy = layout.nodes.map(({ id }): NodeCondition => {
-    const { r, w, volatileHints } = members.find((member) => member.id === id) ?? own;
-    return { ...HEALTHY, id, r, w, volatileHints };
+    const { r, w, usesHints, volatileHints } = members.find((member) => member.id === id) ?? own;
+    return { ...HEALTHY, id, r, w, usesHints, volatileHints };
   });
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
   const processes = members.filter(({ id }) => nodeOf(id) === nodeOf(own.id));

@@ -61,6 +61,7 @@ const STARTUP_MS = 60_000;
 const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
   "quorum-lost",
   "votes-lost",
+  "fallbacks-needed",
   "region-down",
   "node-down",
   "link-down",
@@ -86,6 +87,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
   r: LEVEL,
   w: LEVEL,
+  usesHints: v.boolean(),
   disconnected: NAMES,
   full: v.nullable(v.picklist(["disk", "memory"])),
   isSlow: v.boolean(),

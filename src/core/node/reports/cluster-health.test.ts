@@ -40,7 +40,7 @@ function summarize({ verdict, problems }: ClusterHealth): string {
 
 test("cluster health: a partition needs a quorum of replicas that are up and refilled", () => {
   const counts = [{}, { state: "waiting" }, { refilling: ALL }].map(
-    (state) => assess([{}, {}, state as State, null]).unavailablePartitions.length,
+    (state) => assess([{ usesLogs: true }, {}, state as State, null]).unavailablePartitions.length,
   );
   assert.deepEqual(counts, [0, 8, 8]);
   const { verdict, problems } = assess([{}, { refilling: [3] }, null]);
@@ -71,8 +71,37 @@ test("cluster health: one node that lacks a majority is an exception, and a spli
     problems.map(({ message }) => message),
     ["n0 is running, but cut off from n1, n2 and n3."],
   );
+  // The two nodes of one side reach no replica of some keys, so even a sloppy quorum fails.
   const side = cut("n2", "n3", "n4");
   assert.match(judge(side, side, {}, {}, {}), /^unavailable, quorum-lost/);
+});
+
+test("cluster health: fallbacks count, unless the buckets in use or the nodes rule them out", () => {
+  const withTwoDown = (state: State): ClusterHealth => assess([state, {}, {}, null, null]);
+  const nextSteps = ({ problems }: ClusterHealth): string =>
+    problems.map((each) => each.nextStep).join();
+  const sloppy = withTwoDown({});
+  assert.equal(summarize(sloppy), "degraded, fallbacks-needed, node-down n3, node-down n4");
+  assert.deepEqual(sloppy.unavailablePartitions, []);
+  assert.doesNotMatch(nextSteps(sloppy), /--accept-data-loss/);
+  const linearizable = withTwoDown({ usesLogs: true });
+  assert.equal(summarize(linearizable), "unavailable, quorum-lost, node-down n3, node-down n4");
+  assert.match(linearizable.verdict.headline, /^Requests to linearizable buckets fail for some/);
+  assert.match(nextSteps(linearizable), /--remove n3,n4 --accept-data-loss n3,n4/);
+  assert.match(withTwoDown({ usesHints: false }).verdict.headline, /^Requests fail for some/);
+});
+
+test("cluster health: a fallback must be in the region of its replica", () => {
+  const regions = ["eu", "eu", "eu", "eu", "us", "us", "us"];
+  const withDown = (...down: number[]): string =>
+    summarize(
+      assess(
+        regions.map((_, at) => (down.includes(at) ? null : {})),
+        regions,
+      ),
+    );
+  assert.match(withDown(0, 1), /^degraded, node-down n0/);
+  assert.match(withDown(4, 5), /^unavailable, quorum-lost us/);
 });
 
 test("cluster health: full nodes do not count toward the write quorum", () => {

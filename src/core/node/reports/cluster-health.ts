@@ -14,7 +14,6 @@ import { laggingConsumers } from "./journal-totals.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import {
   type RowDamage,
-  type DefaultLevel,
   mostlyFail,
   type NodeCondition,
   type RequestCounts,
@@ -30,9 +29,12 @@ import {
   defaultQuorum,
   lacksQuorum,
   levelsOf,
+  LINEARIZABLE_BUCKETS,
   partitionsWhere,
   type QuorumRule,
   Replicas,
+  type Requirement,
+  requirementsOf,
 } from "../quorums.ts";
 import { adviseRemoval, type RemovalAdvice } from "./removal-advice.ts";
 
@@ -65,6 +67,13 @@ const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
   "votes-lost",
   "region-down",
   "node-down",
+];
+const NEEDS_ABSENT_NODES: readonly ProblemCode[] = [
+  "quorum-lost",
+  "votes-lost",
+  "logs-lost",
+  "feeds-waiting",
+  "backups-waiting",
 ];
 /** A lack of CPU time causes these problems too. */
 const CAUSED_BY_DELAYS: readonly ProblemCode[] = [
@@ -129,17 +138,13 @@ export function damagedKeys(
 /** Returns the message for the affected keys, and for their holders that do not count. */
 type ShortageText = (keys: string, members: readonly string[]) => string;
 
-/** A partition must meet all of these rules. */
-type Rules = readonly QuorumRule[];
-
-function rulesOf(levels: readonly DefaultLevel[], counts: QuorumRule["counts"]): Rules {
-  return [...new Set(levels)].map((level) => ({ level, counts }));
-}
+type Counts = QuorumRule["counts"];
 
 class Assessment {
   readonly #layout: Layout;
   readonly #sizes: readonly DataSize[];
   readonly #replicas: Replicas;
+  readonly #requirements: readonly Requirement[];
   readonly #states: Map<string, MemberPresence> = new Map();
   readonly #problems: Map<string, Problem> = new Map();
   readonly #unavailable: Set<number> = new Set();
@@ -151,6 +156,7 @@ class Assessment {
     this.#sizes = sizes;
     this.#layout = layout;
     this.#replicas = replicas;
+    this.#requirements = requirementsOf(layout, replicas.all);
     for (const { id } of layout.nodes) {
       const ranks = [this.#stateOf(id), this.#states.get(nodeOf(id)) ?? "up"];
       this.#states.set(
@@ -198,12 +204,20 @@ class Assessment {
     if (down.length === 0 || running.length === 0) return undefined;
     const replacements = running.flatMap((each) => each.replacements);
     const kept = replacements.map(([node]) => node);
-    return adviseRemoval(this.#layout, down, kept, {
+    const advice = adviseRemoval(this.#layout, down, kept, {
       // A move needs the votes of the old owners even without a log, to learn that there is none.
       isIntact: votes,
       hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
       standbyOf: (id) => replacements.find(([node]) => node === id)?.[2] ?? undefined,
     });
+    // Accepting a loss cannot be undone, so it is advised only if something needs the nodes now.
+    const isNeeded =
+      this.#layout.change !== undefined ||
+      [...this.#problems.values()].some(({ code }) => NEEDS_ABSENT_NODES.includes(code));
+    if (isNeeded || !advice.change?.lost.length) return advice;
+    const removal = `gramme layout apply --remove ${down.map(nodeName).join(",")}`;
+    const wait = `Wait for ${formatNames(down)}, which may have the only copies of some writes.`;
+    return { text: `${wait} If that is in vain, run ${removal}, which says how to continue.` };
   }
 
   #stateOf(id: string): MemberPresence {
@@ -218,42 +232,45 @@ class Assessment {
 
   /** Each partition is reported with the first rule that it fails. */
   #checkQuorums(): void {
-    const { all, runs, reads, writes, votes, running, isStalled } = this.#replicas;
-    const report = (code: ProblemCode, rules: Rules, text: ShortageText): void => {
-      const partitions = this.#lacking(rules).filter((each) => !this.#unavailable.has(each));
-      for (const partition of partitions) this.#unavailable.add(partition);
-      this.#addShortage(code, "", rules[0]!, partitions, text);
+    const { runs, reads, writes, votes, running, isStalled } = this.#replicas;
+    const report = (code: ProblemCode, counts: Counts, lacking: number[], text: ShortageText) => {
+      const partitions = lacking.filter((each) => !this.#unavailable.has(each));
+      if (PROBLEM_KINDS[code].level === "critical") {
+        for (const partition of partitions) this.#unavailable.add(partition);
+      }
+      this.#addShortage(code, "", counts, partitions, text);
     };
-    const [r, w] = [levelsOf(all, "r"), levelsOf(all, "w")];
-    // Every replica that counts for reads is running, so a level of reads needs no second rule.
-    const storing = rulesOf(
-      w.filter((level) => !r.includes(level)),
-      runs,
-    );
-    report("quorum-lost", [...rulesOf(r, reads), ...storing], (keys) => {
-      return `Requests fail for ${keys}, because too few replicas are usable.`;
+    const all = this.#requirements;
+    const [r, w] = [all.filter(({ access }) => access === "r"), all.filter(isForWrites)];
+    const lackingOf = (each: Requirement): number[] =>
+      this.#lacking([each], isForWrites(each) ? runs : reads);
+    const unmet = all.filter((each) => lackingOf(each).length > 0);
+    report("quorum-lost", reads, [...new Set(unmet.flatMap(lackingOf))], (keys) => {
+      const failing = new Set(unmet.map(({ buckets }) => buckets));
+      const isAll = all.every(({ buckets }) => failing.has(buckets));
+      const requests = isAll ? "Requests" : `Requests to ${[...failing].join(" and ")}`;
+      return `${requests} fail for ${keys}, because too few replicas are usable.`;
     });
-    const usesLogs =
-      running.some((each) => each.usesLogs) ||
-      this.#layout.catalogue.entries.some(
-        ([name]) => this.#layout.catalogue.rules(name).isLinearizable,
-      );
-    if (usesLogs) {
-      const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
-      report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (keys) => {
-        const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
-        return `Requests to linearizable buckets fail for ${keys}, because ${cause}.`;
+    const logs = w.filter(({ buckets }) => buckets === LINEARIZABLE_BUCKETS);
+    const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
+    report(isLost ? "logs-lost" : "votes-lost", votes, this.#lacking(logs, votes), (keys) => {
+      const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
+      return `Requests to linearizable buckets fail for ${keys}, because ${cause}.`;
+    });
+    if (!running.every(({ id }) => writes(id))) {
+      // The next rule reports the partitions that would be writable if no disk were stalled.
+      const hasSpace = (id: string): boolean => writes(id) || isStalled(id);
+      report("writes-blocked", hasSpace, this.#lacking(w, hasSpace), (keys) => {
+        return `Writes that add data fail for ${keys}, because too few replicas have space.`;
+      });
+      report("writes-stalled", writes, this.#lacking(w, writes), (keys, ids) => {
+        return `Writes time out, or nearly do, for ${keys}, because ${this.#stalledDisks(ids)}.`;
       });
     }
-    if (running.every(({ id }) => writes(id))) return;
-    const levels: readonly DefaultLevel[] = usesLogs ? [...w, "quorum"] : w;
-    // The next rule reports the partitions that would be writable if no disk were stalled.
-    const hasSpace = (id: string): boolean => writes(id) || isStalled(id);
-    report("writes-blocked", rulesOf(levels, hasSpace), (keys) => {
-      return `Writes that add data fail for ${keys}, because too few replicas have space.`;
-    });
-    report("writes-stalled", rulesOf(levels, writes), (keys, members) => {
-      return `Writes time out, or nearly do, for ${keys}, because ${this.#stalledDisks(members)}.`;
+    const strict = r.map((each) => ({ ...each, isSloppy: false }));
+    report("fallbacks-needed", reads, this.#lacking(strict, reads), (keys) => {
+      const effects = "Their reads can miss writes, and ranges and scans fail.";
+      return `Fallbacks stand in for replicas of ${keys}. ${effects}`;
     });
   }
 
@@ -292,22 +309,25 @@ class Assessment {
   #checkRegions(): void {
     const layout = this.#layout;
     const { reads, writes, running, isStalled } = this.#replicas;
-    const counts: QuorumRule["counts"] = (id, partition) => reads(id, partition) && writes(id);
-    const countsOrIsStalled: QuorumRule["counts"] = (id, partition) =>
+    const counts: Counts = (id, partition) => reads(id, partition) && writes(id);
+    const countsOrIsStalled: Counts = (id, partition) =>
       reads(id, partition) && (writes(id) || isStalled(id));
     for (const region of layout.regions) {
-      const rule = { level: "quorum", region, counts } as const;
-      const partitions = this.#lacking([rule]);
+      // Any client can choose a local level for a Dynamo bucket.
+      const local = this.#requirements
+        .filter((each) => isForWrites(each) && each.buckets !== LINEARIZABLE_BUCKETS)
+        .map((each) => ({ ...each, level: "quorum" as const, region }));
+      const partitions = this.#lacking(local, counts);
       this.#withoutLocalQuorum.set(region, partitions.length);
       if (layout.regions.length < 2 || !stays(layout, region)) continue;
       // Clients leave a region that is down as a whole, so only a partial failure affects requests.
       if (running.some(({ id }) => layout.regionOf(id as NodeId) === region)) {
-        const lost = new Set(this.#lacking([{ ...rule, counts: countsOrIsStalled }]));
-        this.#addShortage("quorum-lost", region, rule, [...lost], (keys) => {
+        const lost = new Set(this.#lacking(local, countsOrIsStalled));
+        this.#addShortage("quorum-lost", region, counts, [...lost], (keys) => {
           return `Region ${region} has no local quorum for ${keys}.`;
         });
         const stalled = partitions.filter((partition) => !lost.has(partition));
-        this.#addShortage("writes-stalled", region, rule, stalled, (keys, members) => {
+        this.#addShortage("writes-stalled", region, counts, stalled, (keys, members) => {
           const cause = this.#stalledDisks(members);
           return `Region ${region} has no local quorum for writes of ${keys}, because ${cause}.`;
         });
@@ -342,15 +362,11 @@ class Assessment {
     const owners = layout.owners(partition);
     const coordinators = owners.filter((id) => links.coordinates(id));
     if (quorums !== "linearizable") {
-      const canRead = (coordinator: string): boolean => {
-        const covered = quorums === "sloppy" ? this.#withFallback(coordinator, owners) : [];
-        const counts = (id: string): boolean =>
-          covered.includes(id) || (isIntact(id) && links.connects(coordinator, id));
-        return levelsOf(all, "r").every((level) => {
-          return !lacksQuorum(layout, partition, { level, counts });
-        });
+      const lacks = (level: Requirement["level"]): boolean => {
+        const read = { access: "r", level, isSloppy: quorums === "sloppy" } as const;
+        return lacksQuorum(layout, partition, this.#replicas.ruleOf(read, isIntact));
       };
-      return coordinators.some(isIntact) && coordinators.every(canRead);
+      return coordinators.some(isIntact) && !levelsOf(all, "r").some(lacks);
     }
     const voters = coordinators.flatMap((id) =>
       votes(id, partition) ? this.#replicas.get(id)! : [],
@@ -364,20 +380,6 @@ class Assessment {
     const others = owners.filter((id) => id !== leader.id);
     if (others.length > 0 && others.every(counts)) return true;
     return !lacksQuorum(layout, partition, { level: "quorum", counts });
-  }
-
-  /** Returns the owners in whose place the coordinator of a sloppy read asks a fallback. */
-  #withFallback(coordinator: string, owners: readonly NodeId[]): readonly string[] {
-    const layout = this.#layout;
-    const { runs, links } = this.#replicas;
-    const reaches = (id: string): boolean => runs(id) && links.connects(coordinator, id);
-    const spare = [...layout.processCounts.keys()]
-      .filter((node) => reaches(node) && !owners.some((id) => nodeOf(id) === node))
-      .map((node) => layout.regionOf(node));
-    return owners.filter((id) => {
-      const at = reaches(id) ? -1 : spare.indexOf(layout.regionOf(id));
-      return at >= 0 && spare.splice(at, 1).length > 0;
-    });
   }
 
   #checkLinks(): void {
@@ -546,10 +548,11 @@ class Assessment {
     );
   }
 
-  #lacking(rules: Rules): number[] {
-    const linked = rules.map((rule) => ({ ...rule, links: this.#replicas.links }));
+  /** Returns the partitions that fail any of these requirements. */
+  #lacking(requirements: readonly Requirement[], counts: Counts): number[] {
+    const rules = requirements.map((each) => this.#replicas.ruleOf(each, counts));
     return partitionsWhere(this.#layout, (partition) =>
-      linked.some((rule) => lacksQuorum(this.#layout, partition, rule)),
+      rules.some((rule) => lacksQuorum(this.#layout, partition, rule)),
     );
   }
 
@@ -557,7 +560,7 @@ class Assessment {
   #addShortage(
     code: ProblemCode,
     subject: string,
-    { counts }: QuorumRule,
+    counts: Counts,
     partitions: readonly number[],
     text: ShortageText,
   ): void {
@@ -626,6 +629,10 @@ class Assessment {
     const change = this.#layout.change === undefined ? "" : ", and a layout change is in progress";
     return { level: "healthy", headline: `${up}${change}.` };
   }
+}
+
+function isForWrites({ access }: Requirement): boolean {
+  return access === "w";
 }
 
 /** A region that is joining or leaving lacks some partitions, which is not a failure. */

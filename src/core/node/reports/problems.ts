@@ -16,6 +16,7 @@ export type ProblemCode =
   | "logs-lost"
   | "keys-damaged"
   | "requests-failing"
+  | "fallbacks-needed"
   | "region-down"
   | "node-down"
   | "link-down"
@@ -107,6 +108,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "MostRequestsFailing",
     "Look at the errors that clients get, at the other problems, and at the logs of those nodes.",
   ),
+  "fallbacks-needed": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
   "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
   "node-down": kind("warning", "PeerUnreachable", "Start the node, or check its machine."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),

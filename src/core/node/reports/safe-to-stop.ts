@@ -2,8 +2,15 @@
 import { allVoters } from "../../cluster/register/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
-import { type DefaultLevel, type NodeCondition, writeDefectOf } from "../condition.ts";
-import { lacksQuorum, levelsOf, partitionsWhere, type QuorumRule, Replicas } from "../quorums.ts";
+import { type NodeCondition, writeDefectOf } from "../condition.ts";
+import {
+  lacksQuorum,
+  partitionsWhere,
+  type QuorumRule,
+  Replicas,
+  type Requirement,
+  requirementsOf,
+} from "../quorums.ts";
 import { formatCount } from "../../base/format-count.ts";
 
 export interface StopVerdict {
@@ -21,13 +28,7 @@ export function checkSafeToStop(
   // All processes of a node stop together.
   const node = nodeOf(member);
   const remaining = new Replicas(conditions.filter(({ id }) => nodeOf(id) !== node));
-  // Linearizable buckets need a majority, however low R and W are.
-  const levels = new Set([
-    ...levelsOf(conditions, "r"),
-    ...levelsOf(conditions, "w"),
-    "quorum",
-  ] as const);
-  const reasons = partitionReasons(layout, node, remaining, [...levels]);
+  const reasons = partitionReasons(layout, node, remaining, requirementsOf(layout, conditions));
   const voters: readonly string[] = allVoters(layout.voters);
   const voting = remaining.running.filter(({ id, hasVote }) => {
     return hasVote && voters.includes(id) && !remaining.isStalled(id);
@@ -50,12 +51,14 @@ function partitionReasons(
   layout: Layout,
   node: NodeId,
   remaining: Replicas,
-  levels: readonly DefaultLevel[],
+  requirements: readonly Requirement[],
 ): string[] {
   const { links } = remaining;
   const counts: QuorumRule["counts"] = (id, partition) =>
     defectOf(remaining, id, partition) === undefined;
-  const rules = levels.map((level): QuorumRule => ({ level, counts, links }));
+  const rules = requirements.map((each) => remaining.ruleOf(each, counts));
+  // Even in a sloppy bucket, a read could miss a write without a majority, and a scan would fail.
+  rules.push({ level: "quorum", counts, links });
   if (layout.regions.length > 1) {
     rules.push({ level: "quorum", region: layout.regionOf(node), counts, links });
   }

@@ -27,6 +27,7 @@ const NodeCondition = v.object({
   id: v.string(),
   r: DefaultLevel,
   w: DefaultLevel,
+  usesHints: v.boolean(),
   disconnected: rules.list(v.string()),
   full: v.union([Shortage, v.null()]),
   isSlow: v.boolean(),
@@ -283,7 +284,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "fallbacks-needed", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 
