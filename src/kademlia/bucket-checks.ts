@@ -11,6 +11,7 @@ import {
 import { RemoteClient } from "../client/remote/remote-client.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import { toFullKey } from "../client/request/user-key.ts";
+import { KeyPages } from "../client/scan/key-pages.ts";
 import type { RoutedClient } from "./routed-client.ts";
 
 /** Beyond this number of buckets, all are checked again. */
@@ -44,7 +45,13 @@ export class BucketChecks {
       throw new GrammeError("UNAVAILABLE", problem, { retryable: true, cause });
     });
     try {
-      await confirmInCatalogue(remote, new CatalogueClient(remote), bucket, stated);
+      await confirmInCatalogue(
+        remote,
+        new CatalogueClient(remote),
+        bucket,
+        stated,
+        new KeyPages(remote),
+      );
     } finally {
       await remote.close();
     }

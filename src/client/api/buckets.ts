@@ -92,7 +92,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
     this.#access = access;
     const confirm: Confirm = (bucket, stated) => {
       if ("confirm" in cluster) return cluster.confirm(bucket, stated);
-      return confirmInCatalogue(backend, scope.catalogue!, bucket, stated);
+      return confirmInCatalogue(backend, scope.catalogue!, bucket, stated, scope.pages);
     };
     this.#opener = new BucketOpener(scope, new Declarations(backend, confirm));
     ({ bucket: this.bucket, queue: this.queue } = this.#opener.in(undefined));

@@ -13,7 +13,11 @@
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import { type BucketSettingsChange, CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import {
+  type BucketSettingsChange,
+  type MoveFailure,
+  CONSUMERS_BUCKET,
+} from "../../core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/keys/key.ts";
 import {
@@ -117,12 +121,14 @@ export interface BucketChange {
 }
 
 /**
- * Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. It
- * cannot undo a change, because each one costs the cluster a new layout.
+ * Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. Each
+ * change costs the cluster a new layout, so the grant cannot undo one. Nor can it repeat a move
+ * whose `failure` its own writes may have caused.
  */
-export function isQueueChange({ change, ifEmpty }: BucketChange): boolean {
+export function isQueueChange({ change, ifEmpty }: BucketChange, failure?: MoveFailure): boolean {
   const isOnly = (allowed: BucketSettingsChange): boolean =>
     JSON.stringify(change) === JSON.stringify(allowed);
-  if (typeof change.group === "string") return ifEmpty === true && isOnly({ group: change.group });
-  return isOnly({ indexes: QUEUE_INDEXES });
+  if (typeof change.group !== "string") return isOnly({ indexes: QUEUE_INDEXES });
+  if (failure?.reason === "has-keys" || failure?.reason === "slow") return false;
+  return ifEmpty === true && isOnly({ group: change.group });
 }

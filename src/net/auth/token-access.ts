@@ -3,7 +3,11 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import { CONSUMERS_BUCKET, DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import {
+  CONSUMERS_BUCKET,
+  DEFAULT_BUCKET,
+  type MoveFailure,
+} from "../../core/model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -124,10 +128,10 @@ export class TokenAccess {
     return this.#refuse(`does not have the ${grant} grant`, remedy, action, prefix);
   }
 
-  /** Checks a change of settings, which needs `admin` unless it declares a queue. */
-  checkBucketChange(request: BucketChange): Failed | undefined {
+  /** A change needs `admin` unless it declares a queue. `failure` has ended the bucket's last move. */
+  checkBucketChange(request: BucketChange, failure?: MoveFailure): Failed | undefined {
     const action = "bucket.change";
-    if (this.allows("admin") || !isQueueChange(request)) {
+    if (this.allows("admin") || !isQueueChange(request, failure)) {
       return this.checkPermission("admin", "", action);
     }
     const prefix = `${request.bucket}/`;

@@ -410,7 +410,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #checkAdmin(access: TokenAccess, method: AdminMethod, params: object): Failed | undefined {
     if (method === "bucket.change") {
-      return access.checkBucketChange(params as AdminParams<typeof method>);
+      const request = params as AdminParams<typeof method>;
+      const { failure } = this.#delegate.layout().catalogue.placementOf(request.bucket);
+      return access.checkBucketChange(request, failure);
     }
     // The declaration of a queue waits for its move.
     const awaitsQueue =

@@ -111,6 +111,8 @@ test("queue grant: it moves no keys, and changes nothing else", async () => {
   const client = await RemoteClient.connect(cluster, { token: worker });
   const refused: readonly [string, BucketSettingsChange, ifEmpty?: true][] = [
     ["full", { group: "main" }],
+    // The first declaration has found keys, and each repetition would make two more layouts.
+    ["full", { group: "main" }, true],
     ["mails", { group: false }, true],
     ["settings", { group: "main", ttlMs: 1 }, true],
     ["settings", { kind: "dynamo" }, true],

@@ -91,6 +91,26 @@ test("kinds: a declaration moves no keys, and replaces no conflict rule", async 
   assert.equal(db.bucket("tags").settings().conflicts, "siblings");
 });
 
+test("kinds: a repeated declaration makes no layout, whether it was accepted or refused", async () => {
+  await using client = await connect(cluster.addresses);
+  const stores = [client, ...cluster.stores];
+  await client.bucket("occupied").put(["ada", 1], 1);
+  const declare = (db: Store): Promise<unknown> =>
+    Promise.all([
+      db.group("again").bucket("grouped-again").get("k"),
+      db.queue("queue-again").enqueue("k", 1),
+      db.bucket("set-again").configure({ ttlMs: 60_000, indexes: { byN: { paths: ["n"] } } }),
+      assert.rejects(db.group("again").bucket("occupied").get("k"), mismatch(/has keys/)),
+    ]);
+  const latestEpoch = (): number => Math.max(...stores.map((db) => db.layout().epoch));
+  await Promise.all(stores.map(declare));
+  const epoch = latestEpoch();
+  await Promise.all(stores.map(declare));
+  assert.equal(latestEpoch(), epoch);
+  await client.bucket("occupied").delete(["ada", 1]);
+  assert.equal(await client.group("again").bucket("occupied").get("k"), undefined);
+});
+
 test("kinds: a declaration changes no bucket that has a kind or a group, and not default", async () => {
   await using db = await open({ memory: true });
   await db.bucket("stated", text, { r: "all", w: "all" }).put("k", "v");

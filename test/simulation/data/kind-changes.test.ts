@@ -331,6 +331,27 @@ test("declaration: deleted and expired keys do not stop it", () => {
   assert.equal(declare(sim), undefined);
 });
 
+test("declaration: its repetitions share one move while it needs a member that is down", () => {
+  const sim = start();
+  const client = sim.client("c", { bucket: "linearizable", node: "n1" });
+  sim.node("n3").crash();
+  done(sim, client.put("deleted", "v"));
+  done(sim, client.delete("deleted"));
+  sim.runFor(12_000);
+  const { epoch } = sim.layout;
+  for (let at = 0; at < 80; at++) {
+    sim.declareBucket("linearizable", SIBLINGS, at % 2 === 0 ? "n1" : "n2");
+    sim.runFor(100);
+  }
+  assert.equal(sim.layout.epoch, epoch + 1);
+  assert.equal(
+    awaitMove(sim, "linearizable", () => {}),
+    "down",
+  );
+  sim.after(1_000, () => sim.node("n3").restart());
+  assert.equal(declare(sim), undefined);
+});
+
 test("declaration: it does not wait for a member that has just failed", () => {
   const sim = start();
   sim.node("n3").crash();

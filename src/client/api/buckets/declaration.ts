@@ -25,6 +25,7 @@ import { catalogueOf } from "../../request/declared-settings.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { outsideCallback } from "../../request/running-callback.ts";
 import { timedOut } from "../../request/time-budget.ts";
+import type { ScanPages } from "../scan.ts";
 
 /** The settings that a handle can state. A linearizable handle states at most a group. */
 export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" | "w" | "quorums"> {
@@ -152,12 +153,13 @@ export function waitToStart(
   });
 }
 
-/** Implements {@link Confirm} for a backend that has a layout. */
+/** Implements {@link Confirm} for a backend that has a layout. A simulation has no `pages`. */
 export async function confirmInCatalogue(
   backend: RequestBackend,
   declarer: Declarer,
   bucket: string,
   stated: StatedSettings,
+  pages?: ScanPages,
 ): Promise<void> {
   for (const retries = new CallRetries(backend); ;) {
     await backend.refreshLayout?.();
@@ -167,9 +169,16 @@ export async function confirmInCatalogue(
     // A node that has the bucket fenced may not have learned of its new kind yet.
     if (!catalogue.isFenced(bucket) || !(await retries.wait())) throw otherKind(bucket, stated);
   }
-  await declarer.declare(bucket, settingsToDeclare(bucket, stated)).catch((error: unknown) => {
+  try {
+    // A move that finds keys costs the cluster two layouts, so a repetition looks for them first.
+    const { failure } = backend.layout!()!.catalogue.placementOf(bucket);
+    const query = { bucket, count: 1, withTuples: true };
+    const page = failure?.reason === "has-keys" ? await pages?.page(query) : undefined;
+    if (page?.keys.length) throw new GrammeError("KIND_MISMATCH", `bucket ${bucket} has keys`);
+    await declarer.declare(bucket, settingsToDeclare(bucket, stated));
+  } catch (error) {
     throw GrammeError.is(error) ? refused(bucket, stated, error) : error;
-  });
+  }
   await backend.refreshLayout?.();
 }
 

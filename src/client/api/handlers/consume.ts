@@ -139,7 +139,13 @@ export class Consumption {
     const isPlaced = isQueue(this.#catalogue.get(name)) || !this.#catalogue.isSharded(name);
     const placement = isPlaced || group === undefined ? {} : { group };
     const stated = { kind: "linearizable", ...placement } as const;
-    await confirmInCatalogue(scope.backend, new CatalogueClient(scope.admin!), name, stated);
+    await confirmInCatalogue(
+      scope.backend,
+      new CatalogueClient(scope.admin!),
+      name,
+      stated,
+      scope.pages,
+    );
     await this.#worker.jobs.ready();
   }
 

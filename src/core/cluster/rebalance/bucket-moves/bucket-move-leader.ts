@@ -27,6 +27,11 @@ export interface BucketMoveLeaderDeps extends Pick<RebalanceDeps, "isUp" | "down
 const CLOSED_MS_MAX = 8_000;
 /** A closed bucket waits this long for a silent member, so that a short pause cancels no move. */
 const SILENT_MS_MAX = 2_000;
+/**
+ * A declaration waits this long for a member that is down or full, while its bucket stays open. Its
+ * clients repeat it meanwhile, and each repetition of a canceled move would cost two layouts.
+ */
+const DECLARATION_WAIT_MS = 10_000;
 
 export class BucketMoveLeader {
   readonly #deps: BucketMoveLeaderDeps;
@@ -73,10 +78,13 @@ export class BucketMoveLeader {
   #step(now: Instant, layout: Layout, bucket: string, move: BucketMove): Layout | undefined {
     const ready: MoveReport[] = [];
     const absent = this.#absentOf(layout, bucket, move);
+    const waitsUntil = this.#knownSince.get(move.startedAt)! + DECLARATION_WAIT_MS;
+    const mayWait = move.ifEmpty && move.stage === "copying" && now < waitsUntil;
     for (const { id: node } of layout.nodes) {
       if (absent.includes(node)) continue;
       const report = this.#reports.get(move.stageAt)?.get(node);
       const reason = this.#failureOf(now, move, node, report);
+      if (mayWait && (reason === "down" || reason === "full")) continue;
       if (reason !== undefined) return withMoveCanceled(layout, bucket, { node, reason });
       if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
     }
