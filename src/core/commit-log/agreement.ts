@@ -15,9 +15,8 @@ export class TermAgreement {
   readonly #env: LogEnv;
   readonly #partition: number;
   readonly #voters: Voters;
-  /** A bitmask of the voters whose roots have matched in the layout `#layoutEpoch`. */
+  /** A bitmask of the voters whose roots have matched. A new epoch of the partition ends the term. */
   #matched = 0;
-  #layoutEpoch = -1;
   /** The own root at the last vote. A late vote arrives after the leader has merged its entry. */
   #lastRoot: PartitionRoot = undefined;
   #hasDiffered = false;
@@ -31,7 +30,7 @@ export class TermAgreement {
   isReached(): boolean {
     if (this.#voters.nodes.length === 1) return true;
     // Rule L14: Any fewer voters may have missed the same entries as the leader.
-    return this.#layoutEpoch === this.#env.layout().epoch && this.#voters.isQuorum(this.#matched);
+    return this.#voters.isQuorum(this.#matched);
   }
 
   /** Whether different rows prevent the agreement. */
@@ -40,12 +39,7 @@ export class TermAgreement {
   }
 
   onVote(voter: number, theirs: PartitionRoot): void {
-    const { layout, rootOf, self } = this.#env;
-    if (this.#layoutEpoch !== layout().epoch) {
-      this.#layoutEpoch = layout().epoch;
-      this.#matched = 0;
-      this.#lastRoot = undefined;
-    }
+    const { rootOf, self } = this.#env;
     if (this.#matched === this.#voters.all) return;
     const own = rootOf(this.#partition);
     if (own === undefined) return;
@@ -56,15 +50,15 @@ export class TermAgreement {
   }
 }
 
-/** The roots of different layouts differ, because a layout can change the keys of a partition. */
+/** The roots of different epochs differ, because a new epoch can change the keys of a partition. */
 export function partitionRoot(
   rows: IndexReader,
   partition: number,
-  layoutEpoch: number,
+  partitionEpoch: number,
 ): PartitionRoot {
   if (rows.hasDamagedRows(partition) || rows.mayHideRows?.(partition) === true) return undefined;
   const { hi, lo } = rows.tree(partition).root;
-  return { high: hi, low: (lo ^ layoutEpoch) >>> 0 };
+  return { high: hi, low: (lo ^ partitionEpoch) >>> 0 };
 }
 
 function isSameRoot(one: PartitionRoot, other: PartitionRoot): boolean {

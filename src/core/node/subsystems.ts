@@ -465,10 +465,10 @@ function createIndexes(node: Subsystems): LocalIndexes {
   return new LocalIndexes({
     ...node.shared,
     job: node.background.job("scans"),
-    hasLostVotes: (partition) => {
+    hasLostVotes: (partition, bucket) => {
       const { recovery } = node.logs;
       // A damaged row has not taken the entries that the log has chosen since.
-      const isDamaged = node.deps.rows.hasDamagedRows(partition);
+      const isDamaged = node.deps.rows.hasDamagedRows(partition, bucket);
       return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
     },
     loggedRows: (bucket) => node.logs.unmergedRows(bucket),
@@ -651,7 +651,7 @@ function createLogs(
     refill: layouts,
     rootOf: (partition) => {
       if (layouts.isRefilling(partition) || node.lostKeys.affects(partition)) return undefined;
-      return partitionRoot(node.deps.rows, partition, node.layout.epoch);
+      return partitionRoot(node.deps.rows, partition, node.layout.epochOf(partition));
     },
     onResponse: (peer) => node.coordinator.silence.onResponse(peer),
     stamp: (now) => node.journals.appender.stampOf(now, now),

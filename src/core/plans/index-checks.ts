@@ -17,7 +17,7 @@ import { type IndexSpan, positionIn } from "../model/buckets/index-entry.ts";
 import { bucketOf, type Key } from "../model/keys/key.ts";
 import type { AtomicCheck } from "../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../protocol/messages.ts";
-import { type Failed, failed } from "../protocol/outcomes.ts";
+import { type Failed, failed, INDEX_UNUSABLE_DETAIL } from "../protocol/outcomes.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { damagedRow } from "./local-rows.ts";
 import { type PlannedWrite, planTimeOf } from "./plan.ts";
@@ -51,8 +51,8 @@ export class IndexChecks {
       const lookup = this.lookups[at]!;
       const local = env.indexes.holdersOf(admitted.rowId.partition, lookup);
       if (local === undefined) {
-        const index = `an index of bucket ${bucketOf(check.key)}`;
-        const detail = `node ${env.self} cannot check ${index} now; nothing was written`;
+        const problem = `${INDEX_UNUSABLE_DETAIL} ${bucketOf(check.key)}`;
+        const detail = `node ${env.self} ${problem} now; nothing was written`;
         return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
       }
       const pending = this.pendingMatches(write, check);

@@ -22,7 +22,12 @@ import type { Instant } from "../base/instant.ts";
 import { advance, type Steps } from "../base/steps.ts";
 import { type Key, kindOf } from "../model/keys/key.ts";
 import type { IndexLookup } from "../protocol/messages.ts";
-import { COLLECTION_BUSY_DETAIL, type Failed, failed } from "../protocol/outcomes.ts";
+import {
+  COLLECTION_BUSY_DETAIL,
+  type Failed,
+  failed,
+  KEYS_BUSY_DETAIL,
+} from "../protocol/outcomes.ts";
 import { isReadOnly } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
@@ -244,9 +249,7 @@ export class PreparedKeys implements PrepareState {
     }
     const isProgram = this.admitted.request.operation === "transaction";
     const cause =
-      isProgram || this.#waitsFor === "hold"
-        ? "is busy with other transactions or large writes of these keys"
-        : COLLECTION_BUSY_DETAIL;
+      isProgram || this.#waitsFor === "hold" ? KEYS_BUSY_DETAIL : COLLECTION_BUSY_DETAIL;
     // `needed` keeps a forwarder from trying a second coordinator.
     return failed("OVERLOADED", `node ${this.env.self} ${cause}; nothing was written, so retry`, {
       needed: 1,

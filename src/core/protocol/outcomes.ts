@@ -172,6 +172,10 @@ export type Outcome =
 export const COLLECTION_BUSY_DETAIL = "is loading or clearing this large collection";
 /** Marks the OVERLOADED of a closed bucket, which says nothing about the load. */
 export const BUCKET_CLOSED_DETAIL = "is closed for a moment, at the end of its move";
+/** These mark the other kinds of OVERLOADED that concern only some keys or one bucket. */
+export const KEYS_BUSY_DETAIL = "is busy with other transactions or large writes of these keys";
+export const EVICTION_BEHIND_DETAIL = "the eviction in this bucket";
+export const INDEX_UNUSABLE_DETAIL = "cannot check an index of bucket";
 /** Marks the QUORUM_NOT_MET of a coordinator that lacks connections. Another one may have them. */
 export const CUT_OFF_DETAIL = "is connected to too few replicas";
 

@@ -12,16 +12,29 @@
  * The window length determines how long the client keeps throttling after an overload ends. That
  * took up to 52 s with a two-minute window, and takes 20 to 25 s with this one.
  *
- * Only OVERLOADED counts as rejected. Any other response counts as accepted, and a timeout counts
- * as neither.
+ * Only the OVERLOADED of a whole node counts as rejected. Any other response counts as accepted,
+ * and a timeout counts as neither.
  */
 import type { Instant } from "../base/instant.ts";
-import { BUCKET_CLOSED_DETAIL } from "../protocol/outcomes.ts";
+import {
+  BUCKET_CLOSED_DETAIL,
+  COLLECTION_BUSY_DETAIL,
+  EVICTION_BEHIND_DETAIL,
+  INDEX_UNUSABLE_DETAIL,
+  KEYS_BUSY_DETAIL,
+} from "../protocol/outcomes.ts";
 import { type CallFailure, type CallOutcome, throttledFailure } from "./call-outcome.ts";
 
 const INTERVALS = 12;
 const INTERVAL_MS = 2_000;
 const RETRY_AFTER_MS = 100;
+const DETAILS_OF_ONE_BUCKET = [
+  BUCKET_CLOSED_DETAIL,
+  COLLECTION_BUSY_DETAIL,
+  EVICTION_BEHIND_DETAIL,
+  INDEX_UNUSABLE_DETAIL,
+  KEYS_BUSY_DETAIL,
+];
 
 export class Throttle {
   /** The counts per interval, in a ring buffer. `#accepted` and `#rejected` are their sums. */
@@ -84,8 +97,8 @@ export class Throttle {
   }
 }
 
-/** The writes of one closed bucket must not slow down the other requests of a client. */
+/** The refusals of one bucket must not make a client drop its requests to other buckets. */
 export function isOverload(outcome: CallOutcome): boolean {
   if (outcome.kind !== "failed" || outcome.code !== "OVERLOADED") return false;
-  return !outcome.detail.includes(BUCKET_CLOSED_DETAIL);
+  return !DETAILS_OF_ONE_BUCKET.some((text) => outcome.detail.includes(text));
 }

@@ -4,7 +4,7 @@
  */
 import type { BackgroundScheduler } from "../base/background-scheduler.ts";
 import type { Instant } from "../base/instant.ts";
-import { type Failed, failed } from "../protocol/outcomes.ts";
+import { EVICTION_BEHIND_DETAIL, type Failed, failed } from "../protocol/outcomes.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
 import type { AdmissionEnv } from "./admission.ts";
 import { WaitingRequest, type WaitReason } from "./waiting-request.ts";
@@ -82,8 +82,9 @@ export class WriteStall {
   /** `needed` keeps a forwarder from trying a second coordinator. */
   #rejection(delayMs: number): Failed {
     const { self } = this.#env;
+    const work = delayMs > 0 ? "its background work" : EVICTION_BEHIND_DETAIL;
     const detail =
-      `node ${self} is slowing down writes until its background work or eviction catches up, ` +
+      `node ${self} is slowing down writes until ${work} catches up, ` +
       "and this write cannot wait that long: write less, or see the backlog in gramme status";
     const retryAfterMs = Math.max(1, Math.ceil(delayMs));
     return failed("OVERLOADED", detail, { needed: 1, retryAfterMs });

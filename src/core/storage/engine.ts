@@ -180,8 +180,11 @@ export interface DueRow extends RowAddress {
 export interface IndexReader {
   /** Returns the Merkle tree of a partition. The caller must not change it. */
   tree(partition: number): MerkleTree;
-  /** Whether the engine knows of an unreadable row. Such a row makes its Merkle leaf differ. */
-  hasDamagedRows(partition: number): boolean;
+  /**
+   * Whether the engine knows of an unreadable row, in this bucket or else in any. Such a row makes
+   * its Merkle leaf differ.
+   */
+  hasDamagedRows(partition: number, bucket?: string): boolean;
   /** Whether corruption can remove a row from a range, although the tree still counts it. */
   mayHideRows?(partition: number): boolean;
   /**

@@ -8,7 +8,7 @@
  * ordered database stores them beside the rows.
  */
 import { ABSENT_DIGEST, type RecordDigest } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/keys/key.ts";
+import { bucketOf, type Key } from "../model/keys/key.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { DueList } from "./due-list.ts";
 import {
@@ -83,8 +83,14 @@ export function hasOtherRecord(before: RowRead, after: RowRead): boolean {
 
 class IndexedPartition {
   readonly tree: MerkleTree = new MerkleTree();
-  /** The rows that are known to be unreadable. They add nothing to the tree. */
-  damagedCount = 0;
+  /** The number of rows that are known to be unreadable, by bucket. They add nothing to the tree. */
+  readonly damaged: Map<string, number> = new Map();
+
+  countDamaged(bucket: string, change: number): void {
+    const count = (this.damaged.get(bucket) ?? 0) + change;
+    if (count === 0) this.damaged.delete(bucket);
+    else this.damaged.set(bucket, count);
+  }
 }
 
 /** `Id` is the engine's name for a key, which is unique within its partition. */
@@ -101,8 +107,9 @@ export class RowIndex<Id extends number | string> {
     return this.#of(partition).tree;
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#of(partition).damagedCount > 0;
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    const { damaged } = this.#of(partition);
+    return bucket === undefined ? damaged.size > 0 : damaged.has(bucket);
   }
 
   /** Replaces the summary of a key, whose ID may change with it. */
@@ -121,8 +128,8 @@ export class RowIndex<Id extends number | string> {
     if (before.dueSecond === after.dueSecond && id === idBefore) return;
     if (willBeDue(before)) this.#due.remove(orderOf(before.dueSecond, partition), idBefore);
     if (willBeDue(after)) this.#due.add(orderOf(after.dueSecond, partition), id);
-    if (isDamagedSummary(before)) this.#of(partition).damagedCount--;
-    if (isDamagedSummary(after)) this.#of(partition).damagedCount++;
+    if (isDamagedSummary(before)) this.#of(partition).countDamaged(bucketOf(key), -1);
+    if (isDamagedSummary(after)) this.#of(partition).countDamaged(bucketOf(key), 1);
   }
 
   /** Implements `IndexReader.scanDue`. */

@@ -310,8 +310,8 @@ export class LogEngineStorage implements SimulatedStorage {
     return this.#current!.engine.tree(partition);
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#current!.engine.hasDamagedRows(partition);
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    return this.#current!.engine.hasDamagedRows(partition, bucket);
   }
 
   scanLeaves(

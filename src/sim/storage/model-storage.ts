@@ -211,8 +211,8 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     return this.#engine.tree(partition);
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#engine.hasDamagedRows(partition);
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    return this.#engine.hasDamagedRows(partition, bucket);
   }
 
   scanLeaves(

@@ -147,8 +147,8 @@ export class SimulatedEngine implements Engine {
     return this.#index.tree(partition);
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#index.hasDamagedRows(partition);
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    return this.#index.hasDamagedRows(partition, bucket);
   }
 
   scanLeaves(

@@ -72,6 +72,18 @@ test("agreement: a busy leader reads no new key, range or large collection from 
   assert.equal(takeReads(), 0);
 });
 
+test("agreement: it outlasts a change of the settings of another bucket", () => {
+  const { sim, first, run, takeReads } = started();
+  for (const name of ["x", "y"]) run(put(`{a}${name}`, "v"));
+  const { epoch } = sim.layout;
+  sim.changeBucket("other", { ttlMs: 1_000 }, first);
+  sim.runFor(100);
+  assert.equal(sim.layoutOf(first).epoch, epoch + 1);
+  takeReads();
+  run(put("{a}new", "v"));
+  assert.equal(takeReads(), 0);
+});
+
 test("agreement: a leader that only reads gets one too", () => {
   const { values, takeReads } = started();
   values();

@@ -56,8 +56,8 @@ export interface LocalIndexesDeps {
   readonly layout: () => Layout;
   readonly isRefilling: (partition: number) => boolean;
   readonly hasLostKeys: (partition: number) => boolean;
-  /** Whether this member may lack an entry of the partition's commit log that it has accepted. */
-  readonly hasLostVotes: (partition: number) => boolean;
+  /** Whether the bucket's rows may lack an entry of the commit log that this member has accepted. */
+  readonly hasLostVotes: (partition: number, bucket: string) => boolean;
   /** The deltas of a bucket that may be chosen in a commit log, but are not in the rows yet. */
   readonly loggedRows: (bucket: string) => readonly RowDelta[];
 }
@@ -119,6 +119,9 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
   onLayout(now: Instant): void {
     if (this.#lastNumber === 0 && !this.#deps.layout().catalogue.hasIndexes) return;
     this.#isOutdated = !this.#applyCatalogue();
+    // Indexes are built in this order, so that a new queue does not wait for a large bucket.
+    const sizes = new Map(this.#all.map((each) => [each, this.#rowsToBuild(each)]));
+    this.#all = this.#all.toSorted((one, other) => sizes.get(one)! - sizes.get(other)!);
     this.#deps.deadlines.set(this.#deadline, now);
   }
 
@@ -185,7 +188,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
       layout.catalogue.isFenced(bucket) ||
       isRefilling(partition) ||
       hasLostKeys(partition) ||
-      (isLinearizable && hasLostVotes(partition));
+      (isLinearizable && hasLostVotes(partition, bucket));
     const lacking: number[] = [];
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       const isLacking = layout.isOwner(self, partition) && mayLackWrites(partition);
@@ -359,6 +362,13 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
       if (partition < index.nextPartition) done += count;
     }
     return Math.min(COMPLETE - 1, Math.floor((COMPLETE * done) / all));
+  }
+
+  #rowsToBuild({ bucket, nextPartition }: LocalIndex): number {
+    const { partitionCount } = this.#deps.layout();
+    let count = 0;
+    for (let at = nextPartition; at < partitionCount; at++) count += this.#rowCount(at, bucket);
+    return count;
   }
 
   #rowCount(partition: number, bucket: string): number {

@@ -367,8 +367,8 @@ export class LogEngine implements Engine {
     return this.#index.rows.tree(partition);
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#index.rows.hasDamagedRows(partition);
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    return this.#index.rows.hasDamagedRows(partition, bucket);
   }
 
   /** Checks every key of the partition, but reads no row. */

@@ -5,7 +5,7 @@ import { nextTick } from "../../../conformance/engine-harness.ts";
 import { deleteDelta, putDelta, REGISTER } from "../../../core/model/causality/record.ts";
 import { registerPayload } from "../../../core/model/causality/register.ts";
 import { rowKeyOf } from "../../../core/model/keys/collection-row.ts";
-import { type Key, keyOf, prefixBounds } from "../../../core/model/keys/key.ts";
+import { bucketOf, type Key, keyOf, prefixBounds } from "../../../core/model/keys/key.ts";
 import { DAMAGED, type DiskWriteResult } from "../../../core/storage/engine.ts";
 import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
 import { encodeRow, rowDigest } from "../../../core/storage/row.ts";
@@ -118,6 +118,7 @@ for (const [name, repair] of [
     const { engine } = fixture;
     assert.equal(engine.get(1, KEY), DAMAGED);
     assert.deepEqual(engine.takeDamaged(), [{ partition: 1, key: KEY }]);
+    assert.ok(engine.hasDamagedRows(1, bucketOf(KEY)) && !engine.hasDamagedRows(1, "intact"));
     const { entries, damaged } = engine.scan(1, undefined, 9);
     assert.deepEqual([entries.map(({ key }) => key), damaged], [[OTHER], [KEY]]);
     const { from, to } = prefixBounds(KEY);

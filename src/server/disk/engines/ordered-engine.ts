@@ -15,6 +15,7 @@ import { hash32OfString } from "../../../core/base/hashes/hash.ts";
 import { ABSENT_DIGEST, type RecordDigest } from "../../../core/model/causality/record-codec.ts";
 import {
   boundAfter,
+  bucketOf,
   type Key,
   type KeyBounds,
   keyspaceOf,
@@ -267,8 +268,12 @@ export class OrderedEngine implements Engine {
     return marked;
   }
 
-  hasDamagedRows(partition: number): boolean {
-    return this.#damaged.has(partition);
+  hasDamagedRows(partition: number, bucket?: string): boolean {
+    const damaged = this.#damaged.get(partition);
+    if (damaged === undefined || bucket === undefined) return damaged !== undefined;
+    // Beyond its limit, the engine does not know which buckets have damaged rows.
+    if (this.#damagedCount >= REMEMBERED_DAMAGED_MAX) return true;
+    return [...damaged.keys()].some((key) => bucketOf(key) === bucket);
   }
 
   takeDamaged(): readonly RowAddress[] {
