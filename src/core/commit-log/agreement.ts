@@ -15,7 +15,7 @@ export class TermAgreement {
   readonly #env: LogEnv;
   readonly #partition: number;
   readonly #voters: Voters;
-  /** A bitmask of the voters whose roots have matched. A new epoch of the partition ends the term. */
+  /** A bitmask of the voters whose roots have matched. A new partition epoch ends the term. */
   #matched = 0;
   /** The own root at the last vote. A late vote arrives after the leader has merged its entry. */
   #lastRoot: PartitionRoot = undefined;

@@ -83,7 +83,7 @@ export function hasOtherRecord(before: RowRead, after: RowRead): boolean {
 
 class IndexedPartition {
   readonly tree: MerkleTree = new MerkleTree();
-  /** The number of rows that are known to be unreadable, by bucket. They add nothing to the tree. */
+  /** Counts the rows that are known to be unreadable, by bucket. They add nothing to the tree. */
   readonly damaged: Map<string, number> = new Map();
 
   countDamaged(bucket: string, change: number): void {

@@ -128,7 +128,7 @@ export class TokenAccess {
     return this.#refuse(`does not have the ${grant} grant`, remedy, action, prefix);
   }
 
-  /** A change needs `admin` unless it declares a queue. `failure` has ended the bucket's last move. */
+  /** A change needs `admin` unless it declares a queue. `failure` is that of the last move. */
   checkBucketChange(request: BucketChange, failure?: MoveFailure): Failed | undefined {
     const action = "bucket.change";
     if (this.allows("admin") || !isQueueChange(request, failure)) {

@@ -72,7 +72,7 @@ class ProbedCluster {
     }
   }
 
-  /** Writes and reads each key through every node. Returns the partitions in which any call fails. */
+  /** Writes and reads each key through every node. Returns the partitions that fail. */
   failingPartitions(): readonly number[] {
     const { sim } = this;
     const failing = new Set<number>();

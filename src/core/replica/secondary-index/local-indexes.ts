@@ -56,7 +56,7 @@ export interface LocalIndexesDeps {
   readonly layout: () => Layout;
   readonly isRefilling: (partition: number) => boolean;
   readonly hasLostKeys: (partition: number) => boolean;
-  /** Whether the bucket's rows may lack an entry of the commit log that this member has accepted. */
+  /** Whether the bucket's rows may lack a commit log entry that this member has accepted. */
   readonly hasLostVotes: (partition: number, bucket: string) => boolean;
   /** The deltas of a bucket that may be chosen in a commit log, but are not in the rows yet. */
   readonly loggedRows: (bucket: string) => readonly RowDelta[];
