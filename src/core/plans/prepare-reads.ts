@@ -112,7 +112,8 @@ export class PrepareReads {
   /** Ends slow reads if the plan may run without them, and returns true in that case. */
   giveUp(now: Instant): boolean {
     const { env, admitted } = this.#prepare;
-    const { readNeeded, writeNeeded, writePrimaries, writeReplicas } = admitted;
+    const { writeNeeded, writePrimaries, writeReplicas } = admitted;
+    const { readNeeded } = withOverwriteQuorum(admitted);
     const hasSpareNodes = env.layout().nodes.length > writeReplicas.length;
     const primaries =
       hasSpareNodes && mayUseFallbacks(env, admitted) ? writePrimaries : writeNeeded;
@@ -273,10 +274,19 @@ function readInTermAt(now: Instant, key: PreparedKey, term: ReadTerm): number | 
   return isCurrent && collection.digest() !== undefined ? syncedIn.generation : undefined;
 }
 
-/** An overwrite must replace every write with the same W, even if R is too low to find those. */
+/**
+ * An overwrite must replace every write with the same W, even if R is too low to find those. It
+ * must also succeed while W nodes are reachable, even if R is higher. With a W of 1 it keeps its R,
+ * because the local row alone shows nothing that it has missed, and it goes on if that read fails.
+ */
 function withOverwriteQuorum(admitted: AdmittedRequest): AdmittedRequest {
   const { request, rules, replicas, regions, writeNeeded, writePrimaries } = admitted;
   if (request.operation !== "put" || rules.keepsSiblings) return admitted;
+  if (admitted.readNeeded > writeNeeded && writeNeeded > 1 && admitted.context === undefined) {
+    const readSets = admitted.quorumSets?.filter(({ mask }) => mask >>> replicas.length === 0);
+    const sizes = { readNeeded: writeNeeded, readPrimaries: writePrimaries };
+    return { ...admitted, ...sizes, regions: regions && { ...regions, readSets } };
+  }
   const readNeeded = Math.min(writeNeeded, (replicas.length >> 1) + 1);
   if (readNeeded <= admitted.readNeeded) return admitted;
   const { counted } = writeTracker(admitted);

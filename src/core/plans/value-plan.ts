@@ -108,11 +108,15 @@ export class ValuePlan implements Plan {
     if (this.#clearing !== undefined) return this.#clearing.reads(now, write);
     const { env, admitted } = write;
     const item = this.#item;
-    // Only a read quorum is sure to have the data that the first commit has failed to replace.
-    if (this.#conflict !== undefined) return { keys: [item.key], needsQuorum: true };
     const row = write.keys.row(item.key);
     if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
       return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
+    }
+    if (this.#conflict !== undefined) {
+      // Only a read quorum is sure to have the data that the first commit has failed to replace. A
+      // sloppy quorum may miss such data in any case, so it goes on while W nodes are reachable.
+      const { writeNeeded, writePrimaries } = admitted;
+      return { keys: [item.key], needsQuorum: writeNeeded > 1 && writePrimaries === writeNeeded };
     }
     const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
     this.#hasRead ||=

@@ -218,6 +218,15 @@ test("second commit: a strict batch has none, so it fails unless it can read a q
   assert.equal(batch?.call.code, "QUORUM_NOT_MET");
 });
 
+test("second commit: it needs only W replicas, even if R is higher", () => {
+  const run = new StaleCoordinator(OLD, AHEAD_MS);
+  run.sim.node("n3").crash();
+  run.sim.runFor(200);
+  run.succeed(run.client.put(key, "new", { r: "all" }));
+  run.sim.node("n3").restart();
+  run.expect("new");
+});
+
 test("second commit: a put does not write again if another write has removed what it missed", () => {
   const run = new StaleCoordinator(OLD, 0);
   const finish = run.startPut("new");

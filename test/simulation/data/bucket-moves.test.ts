@@ -170,6 +170,25 @@ for (const silent of [["n3"], ["n1"], ["n1", "n2"]]) {
   });
 }
 
+test("bucket move: without most voters, a closed bucket takes no write until they return", () => {
+  const counters = new Counters("strict");
+  const { sim } = counters;
+  counters.stop();
+  counters.moveUntil("closed");
+  const down = ["n1", "n2", "n3"];
+  counters.until(() => sim.node("n5").layout.catalogue.isClosed(keyIn("strict", "new")));
+  for (const node of down) sim.node(node).crash();
+  const name = KEYS.find((key) => sim.replicas(keyIn("strict", key)).includes(sim.members[4]!))!;
+  const client = sim.client("c", { bucket: "strict", node: "n5", w: "one" });
+  const refused = client.put(name, "refused");
+  counters.until(() => refused.isDone);
+  assert.equal(refused.entry.status, "fail");
+  for (const node of down) sim.node(node).restart();
+  assert.ok(sim.runUntil(() => counters.placement.move === undefined, { within: 10_000 }));
+  counters.check();
+  done(sim, client.put(name, "accepted"));
+});
+
 test("bucket move: it outlasts a pause of a second while the bucket is closed", () => {
   for (const node of ["n1", "n3"]) {
     const counters = new Counters("strict");

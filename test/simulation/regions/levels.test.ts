@@ -5,6 +5,7 @@ import type { NodeId } from "#src/core/model/node-id.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation, type SimulationOptions } from "#src/sim/index.ts";
+import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
 const DELAY_MS = 40;
 const EU = ["n1", "n2", "n3"];
@@ -202,3 +203,38 @@ test("regions: a forwarded write stops waiting for refills in time for its commi
   sim.runFor(1_500);
   assert.equal(put(), "ok");
 });
+
+// Local quorums of two regions do not overlap, so the clocks order the two puts as siblings.
+for (const [w, aheadMs, values] of [
+  ["local-quorum", 0, ["later", "earlier"]],
+  ["local-quorum", 500, ["earlier", "later"]],
+  ["quorum", 500, ["later"]],
+] as const) {
+  test(`regions: two ${w} puts with clocks ${aheadMs} ms apart leave ${values.join(", ")}`, () => {
+    const sim = cluster();
+    for (const node of EU) sim.node(node).jumpClock(aheadMs);
+    const client = sim.client("c1", { w });
+    assert.equal(complete(sim, client.put("k", "earlier", { node: "n1" })), "ok");
+    assert.equal(complete(sim, client.put("k", "later", { node: "n4" })), "ok");
+    sim.runFor(1_000);
+    for (const node of ["n1", "n4"]) {
+      const get = client.get("k", { ...LOCAL, node });
+      assert.equal(complete(sim, get), "ok");
+      assert.deepEqual(get.entry.returned, values);
+    }
+  });
+}
+
+for (const bucket of ["default", "strict"] as const) {
+  test(`regions: a local put that has missed a value needs no other region (${bucket})`, () => {
+    const sim = cluster();
+    const client = sim.client("c1", { bucket, w: "local-quorum" });
+    sim.network.partition(EU, US);
+    dropMessages(sim, ({ kind }, to) => to === "n1" && /^(write|hint|anti-entropy)$/.test(kind));
+    assert.equal(complete(sim, client.put("k", "missed", { node: "n2" })), "ok");
+    assert.equal(complete(sim, client.put("k", "new", { node: "n1" })), "ok");
+    const get = client.get("k", LOCAL);
+    assert.equal(complete(sim, get), "ok");
+    assert.deepEqual(get.entry.returned, ["new"]);
+  });
+}

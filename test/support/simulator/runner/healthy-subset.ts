@@ -14,14 +14,12 @@
  * closed. Any other failure is a liveness violation.
  */
 import type { Random } from "#src/core/base/random.ts";
-import { compareDots } from "#src/core/model/causality/record.ts";
 import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
 import { MOVED } from "#src/core/model/ring/changes/layout-change.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { ProbeGoal } from "./liveness-probe.ts";
 import { isSloppy } from "../checks/traffic/quorum-sizes.ts";
-import { recordOf } from "../checks/storage/stored-records.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { WorkloadKey } from "./key-groups.ts";
 
@@ -107,6 +105,10 @@ export class HealthySubset {
     );
   }
 
+  /**
+   * guarantees.md does not cover "Planned operations with unresponsive nodes".
+   * `bucket-moves.test.ts` asserts that such a bucket refuses writes, and that it opens again.
+   */
   #staysClosed(key: Key, goal: ProbeGoal): boolean {
     const sim = this.#sim;
     const { catalogue, voters } = sim.layout;
@@ -168,26 +170,12 @@ export class HealthySubset {
       return `${readable} of ${available.length} replicas can read the row`;
     }
     // A strict overwrite must replace a value that a refilling replica has lost, and that may be
-    // only on an excluded one. Its success would violate `replaced-values`.
+    // only on an excluded one. guarantees.md does not promise "Dynamo reads and strict writes while
+    // one replica has lost its data and another is down". `writes-during-refill.test.ts` asserts
+    // what such a write returns, and when it succeeds again.
     if (copies < quorum && primaries > 1) return `${copies} of ${quorum} copies are left`;
-    // An overwrite that meets a value that its coordinator lacks must read the key. While the key
-    // moves, it also meets the values of the new replicas.
-    const joining = this.#sim.holders(id).coOwners.filter((each) => this.members.includes(each));
-    const written = [...available, ...joining];
-    if (goal === "write" && copies < quorum && this.#haveOtherValues(written, id)) {
-      return `${copies} of ${quorum} copies are left, and their values differ`;
-    }
     const writable = available.length + this.#fallbacks(owners).length;
     return writable >= quorum ? undefined : `${writable} of ${quorum} nodes are left`;
-  }
-
-  #haveOtherValues(replicas: readonly NodeId[], key: Key): boolean {
-    const [first = [], ...others] = replicas.map((replica) => {
-      return recordOf(this.#sim.row(replica, key))?.dots ?? [];
-    });
-    return others.some((dots) => {
-      return dots.length !== first.length || dots.some((dot, at) => compareDots(dot, first[at]!));
-    });
   }
 
   /**
