@@ -10,6 +10,11 @@
  * 5. Another node dies for good, if enough remain.
  *
  * After each step, the cluster must become healthy, and every key must have its last value.
+ *
+ * Local quorums of two regions do not overlap, so a put can miss an earlier one of the other
+ * region. guarantees.md says of those: "Values become siblings, and a `get` shows them as the
+ * bucket's conflict rule says." Only such a value may rank before the last one, and only if some
+ * clock was ahead by at least the time between the two puts.
  */
 import { Random } from "#src/core/base/random.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
@@ -26,6 +31,13 @@ import { type DeathOptions, type RunOptions, withDefaultSettings } from "./swarm
 export interface DeathFinding {
   readonly verdict: "safety" | "liveness";
   readonly detail: string;
+}
+
+interface Attempt {
+  readonly region: string;
+  /** The lowest wall time of any node at the start of the attempt, and the highest at its end. */
+  readonly fromMs: number;
+  readonly toMs: number;
 }
 
 const REPLACE_AFTER_MS = 20_000;
@@ -77,6 +89,8 @@ export class Deaths {
   readonly #victim: NodeId;
   /** The last acknowledged value of each key. */
   readonly #values: Map<string, string | undefined> = new Map();
+  /** The attempts to write each value. */
+  readonly #attempts: Map<string, Attempt[]> = new Map();
   readonly #dead: Set<NodeId> = new Set();
   /** The phase ends at its first finding. */
   #finding: DeathFinding | undefined = undefined;
@@ -217,6 +231,7 @@ export class Deaths {
     });
     // A read that overlaps pruning can restore the pruned entries on only some replicas. They then
     // differ until the next read, because anti-entropy may come later than the deadline.
+    // "Replicas that can communicate converge" in guarantees.md sets no time.
     let prunedBeforeReads: number | undefined;
     this.#expect("all replicas have each key", () => {
       const pruned = sim.eventCount("vector-pruned");
@@ -231,11 +246,20 @@ export class Deaths {
       const get = this.#call(`a get of ${key}`, (node) =>
         this.#client.get(key, { node, r: "all" }),
       );
-      const found = get?.entry.returned?.[0];
+      const found = get?.entry.returned?.find((each) => !this.#mayOutrank(each, value));
       if (found === value || !this.#isGoing) continue;
       const detail = `${key} has ${found ?? "no value"}, but must have ${value ?? "none"}`;
       this.#finding = { verdict: "safety", detail };
     }
+  }
+
+  #mayOutrank(sibling: string, last: string | undefined): boolean {
+    const isLocal = this.#sim.config.w === "local-quorum";
+    if (!isLocal || last === undefined || sibling === last) return false;
+    const { region, fromMs } = this.#attempts.get(last)!.at(-1)!;
+    return this.#attempts
+      .get(sibling)!
+      .some((each) => each.region !== region && each.toMs >= fromMs);
   }
 
   #problems(): readonly string[] {
@@ -260,29 +284,29 @@ export class Deaths {
 
   #write(key: string, value: string | undefined, through?: NodeId): void {
     this.#values.set(key, value);
-    const { config, members, layout } = this.#sim;
-    const send = (any: NodeId): ClientOperation => {
-      const isLocal = through !== undefined && layout.regions.length > 1;
+    const sim = this.#sim;
+    this.#call(`a write of ${key}`, (any) => {
+      const isLocal = through !== undefined && sim.layout.regions.length > 1;
       const options = { node: through ?? any, ...(isLocal && LOCAL) };
       if (value === undefined) return this.#client.delete(key, options);
-      return this.#client.put(key, value, options);
-    };
-    // Local quorums of two regions do not overlap, so the later write need not replace the earlier.
-    const nodes = config.w === "local-quorum" ? this.#inRegionOf(this.#victim, members) : undefined;
-    this.#call(`a write of ${key}`, send, nodes);
+      const running = sim.members.filter((id) => sim.isUp(id));
+      const fromMs = Math.min(...running.map((id) => sim.wallMs(id)));
+      const put = this.#client.put(key, value, options);
+      sim.runUntil(() => put.isDone, { within: WITHIN_MS });
+      const toMs = Math.max(...sim.nodes.map((id) => sim.latestWallMs(id)));
+      const attempt = { region: sim.regionOf(options.node), fromMs, toMs };
+      this.#attempts.set(value, [...(this.#attempts.get(value) ?? []), attempt]);
+      return put;
+    });
   }
 
   /** Repeats a call until it succeeds, because a run may have tiny limits and timeouts. */
-  #call(
-    name: string,
-    send: (node: NodeId) => ClientOperation,
-    nodes?: readonly NodeId[],
-  ): ClientOperation | undefined {
+  #call(name: string, send: (node: NodeId) => ClientOperation): ClientOperation | undefined {
     const sim = this.#sim;
     let call: ClientOperation | undefined;
     this.#expect(`${name} succeeds`, () => {
       const sent = (call = send(
-        this.#random.pick((nodes ?? sim.members).filter((id) => !this.#dead.has(id))),
+        this.#random.pick(sim.members.filter((id) => !this.#dead.has(id))),
       ));
       sim.runUntil(() => sent.isDone, { within: WITHIN_MS });
       return sent.entry.status === "ok";

@@ -62,8 +62,8 @@ export function withLongFaults(drawn: RunOptions): RunOptions {
   };
   return {
     ...run,
-    // This undoes the small limits and the grouped buckets that come with commands.
-    simulation: base.simulation,
+    // This undoes the small limits that come with commands, and keeps their groups.
+    simulation: { ...base.simulation, buckets: run.simulation.buckets ?? {} },
     nemesis: { ...NO_FAULTS, powerLossRate: 0.5, outages },
   };
 }
