@@ -284,7 +284,10 @@ export class CommandClient {
   }
 }
 
-/** A real client reads such an entry with a get, so the page alone is no reply. */
+/**
+ * A real client reads such an entry with a get, so the page alone is no reply. The page still lists
+ * the key, as "Ranges and scans have no gaps or duplicates" in guarantees.md requires.
+ */
 function hasDamagedEntry(outcome: CallOutcome): boolean {
   if (outcome.kind !== "result") return false;
   return decodeRangeResult(outcome.result)!.entries.some(({ values }) => values.length === 0);

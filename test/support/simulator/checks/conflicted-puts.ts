@@ -1,6 +1,9 @@
 /**
  * Tracks the puts that a replica has acknowledged with a conflict. Under the rule `newest`, such a
  * put commits a second time if it has no context, and may then give its value a second dot.
+ *
+ * The checkers that use this tracker rely on a limit in guarantees.md: "A put whose coordinator has
+ * missed a value commits twice, and can undo a write that has seen it before its response."
  */
 import type { Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";

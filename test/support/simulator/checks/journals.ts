@@ -14,6 +14,8 @@
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
+ * guarantees.md does not promise "An order of the changes of a Dynamo bucket".
+ *
  * The state check excuses a write whose only disks were lost. See
  * docs/how-to/follow-changes.md.
  *
@@ -134,7 +136,10 @@ class StoredEvidence {
     });
   }
 
-  /** A node is no survivor for a write that its crash has undone. */
+  /**
+   * A node is no survivor for a write that its crash has undone. It had not acknowledged that
+   * write, and guarantees.md says only: "An acknowledged write is not lost".
+   */
   #forgetUnsynced(node: NodeId): void {
     for (const [key, stored] of this.#records) {
       const last = stored.findLast(([each]) => each === node)?.[1];
@@ -442,7 +447,8 @@ class RestoreChecker extends BaseChecker {
 
   /**
    * Reads can repair the rows of a failed batch one by one, before a crash erases its entry. The
-   * whole batch then reaches the other replicas after such a repair, or never.
+   * whole batch then reaches the other replicas after such a repair, or never. A restored moment is
+   * a read, and guarantees.md says that a batch "is not isolated from reads or other writes".
    */
   #wasLostInCrash({ entries }: ArchiveRecord, put: HistoryEntry, other: HistoryEntry): boolean {
     if (put.status === "ok" || !this.#evidence.hasRestarts) return false;

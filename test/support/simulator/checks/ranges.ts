@@ -8,7 +8,8 @@
  *
  * The last two apply to the same writes as `regular-reads` does for a get: those that were
  * acknowledged before the page was requested, by replicas that it must overlap. Each client reads
- * one range at a time.
+ * one range at a time. A page may lack a value whose newer sibling had expired by its response (see
+ * `inherited-expiries.ts`).
  */
 import { utf8Decode } from "#src/core/base/utf8.ts";
 import { contains } from "#src/core/model/causality/context.ts";

@@ -9,10 +9,10 @@
  *                    comparable read (`read-history.ts`) and is not in the final state
  *
  * The node rule applies between crashes, which may undo writes that were not durable, and between
- * data losses. The reader rule applies while no replica
- * of the key has crashed or lost data since the first read started. It skips values with a TTL
- * of their own or of a newer sibling, which expire at different times on different nodes (see
- * checker `expiry`).
+ * data losses. The reader rule applies while no replica of the key has crashed or lost data since
+ * the first read started. It skips values with a TTL, which expire at different times on different
+ * nodes (see checker `expiry`), and those whose newer sibling had expired by the end of the first
+ * read (see `inherited-expiries.ts`).
  */
 import { compareActors } from "#src/core/model/causality/actor.ts";
 import { type CausalContext, contains, descends } from "#src/core/model/causality/context.ts";
@@ -53,6 +53,8 @@ class ResurrectionChecker extends BaseChecker {
   readonly #epochs: Map<NodeId, number> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
+  /** The latest wall time of any node at the end of each read. */
+  readonly #readAtMs: WeakMap<HistoryEntry, number> = new WeakMap();
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
@@ -84,8 +86,8 @@ class ResurrectionChecker extends BaseChecker {
       const earlier = this.#seen.sinceLastLoss(key);
       for (const dot of mergedRecord(run, key).dots) {
         const value = valueOf(dot);
-        if (dot.kind === EXPIRING || this.#inherited.mayHaveExpired(key, dot)) continue;
-        const seen = earlier.find((each) => sawRemoved(each, dot, value));
+        if (dot.kind === EXPIRING) continue;
+        const seen = earlier.find((each) => this.#sawRemoved(each, dot, value));
         if (seen === undefined) continue;
         this.violations.push(
           `${key}: ${value} is stored at the end, though get ${seen.read.sequence} ` +
@@ -97,7 +99,8 @@ class ResurrectionChecker extends BaseChecker {
 
   /**
    * The switch of a bucket move gives a member other rows, which count as writes. A removed node
-   * serves none of its rows, and tombstone GC has not waited for it.
+   * serves none of its rows, and tombstone GC has not waited for it: guarantees.md says that a
+   * tombstone is removed "after every member has confirmed the delete".
    */
   #onLayout(node: NodeId, epoch: number): void {
     const { run } = this;
@@ -179,6 +182,7 @@ class ResurrectionChecker extends BaseChecker {
   #onRead(read: HistoryEntry): void {
     if (read.status !== "ok") return;
     if (this.#losses.anyLossSince(read)) return void this.skipped++;
+    this.#readAtMs.set(read, this.#inherited.wallMs);
     for (const seen of this.#seen.add(read)) {
       this.checked++;
       this.#compare(seen, read);
@@ -188,14 +192,19 @@ class ResurrectionChecker extends BaseChecker {
   #compare(seen: ObservedRead, read: HistoryEntry): void {
     for (const value of read.returned ?? []) {
       const dot = this.#dots.get(value)?.at(-1);
-      if (dot === undefined || !sawRemoved(seen, dot, value)) continue;
+      if (dot === undefined || !this.#sawRemoved(seen, dot, value)) continue;
       const put = this.#puts.get(value)!;
-      if (put.ttlMs > 0 || this.#inherited.mayHaveExpired(read.key, dot)) continue;
+      if (put.ttlMs > 0) continue;
       this.violations.push(
         `${read.key}: get ${read.sequence} returned ${value}, which the earlier get ` +
           `${seen.read.sequence} showed as removed on ${seen.holders[0]} replicas`,
       );
     }
+  }
+
+  #sawRemoved({ context, read }: ObservedRead, dot: Dot, value: string): boolean {
+    if (!contains(context, dot, dot.n) || read.returned!.includes(value)) return false;
+    return !this.#inherited.mayHaveExpired(read.key, dot, this.#readAtMs.get(read));
   }
 
   #rowsOf(node: NodeId): Map<Key, CausalRecord> {
@@ -217,8 +226,4 @@ class ResurrectionChecker extends BaseChecker {
       if (move === undefined && endedAt === 0) rows.set(key, recordOf(row)!);
     }
   }
-}
-
-function sawRemoved(seen: ObservedRead, dot: Dot, value: string): boolean {
-  return contains(seen.context, dot, dot.n) && !seen.read.returned!.includes(value);
 }

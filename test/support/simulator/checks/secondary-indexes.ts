@@ -10,6 +10,8 @@
  *                replicas before it began, and is still stored when it ends
  *     returned   a key that had the same matching value at each read is returned exactly once
  *
+ * A query may miss a value whose newer sibling had expired by its end (`inherited-expiries.ts`).
+ *
  * `unique-indexes`: once a put is acknowledged, no other key in the scope of a unique index has its
  * value in that field. Only a linearizable bucket has such an index.
  */

@@ -635,6 +635,7 @@ class Run {
     if (this.#findings.length > 0) return;
     const sim = this.#sim;
     // One node collects all keys of a group, and some runs allow only one key per round.
+    // guarantees.md sets no time: a tombstone is removed "never because time has passed".
     const { keysMax = Infinity, gcEpochMs = 0 } = this.#options.simulation.tombstoneGc ?? {};
     const rounds = new Set(sim.tombstones.map(({ key }) => key)).size / keysMax;
     const withinMs = Math.max(GC_WITHIN_MS, Math.ceil(rounds * gcEpochMs));

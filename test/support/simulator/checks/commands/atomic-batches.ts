@@ -11,7 +11,8 @@
  *
  * The second rule applies unless a replica has lost rows, durable or not, since the batch started,
  * and the third unless any node has. The history lists each item as a put or delete, so the other
- * checkers apply to it too.
+ * checkers apply to it too. A page may lack an item whose newer sibling had expired by its response
+ * (see `inherited-expiries.ts`).
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import { utf8Decode } from "#src/core/base/utf8.ts";

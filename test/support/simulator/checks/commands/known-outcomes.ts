@@ -2,6 +2,9 @@
  * Checker `known-outcomes`: every command has a known outcome while one node at a time fails in a
  * linearizable bucket, and during planned operations in either kind of bucket. `serializability`
  * and `counters` check that it acts at most once.
+ *
+ * It does not apply to failures in a Dynamo bucket, of which guarantees.md says: "A write in flight
+ * on a failed coordinator gets `OUTCOME_UNKNOWN`."
  */
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { CommandEntry } from "#src/sim/cluster/commands.ts";

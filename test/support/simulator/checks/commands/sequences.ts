@@ -3,10 +3,11 @@
  * after the other get the replies of a single server, whichever replicas coordinate them. This
  * follows from the overlap of their quorums.
  *
- * It promises nothing for commands that overlap. It ends for a
- * key once two of its writes are concurrent, which includes an eviction and a write with an unknown
- * outcome, or once a replica loses its data. Checker `collections` still applies then. A key that
- * is used while the clocks disagree on its expiry is skipped from then on.
+ * It promises nothing for commands that overlap, even in planned operations, because guarantees.md
+ * says that Dynamo's commands are not isolated "through a failure or a restart". The check ends for
+ * a key once two of its writes are concurrent, which includes an eviction and a write with an
+ * unknown outcome, or once a replica loses its data. Checker `collections` still applies then. A
+ * key that is used while the clocks disagree on its expiry is skipped from then on.
  */
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { type CommandEntry, usesKey, writesOf, writtenKeysOf } from "#src/sim/cluster/commands.ts";

@@ -2,7 +2,9 @@
  * Checker `serializability`: the commands on a linearizable bucket are strictly serializable. There
  * is one order of all commands that respects real time, and in which a single server gives the same
  * replies. Their fencing tokens never decrease in that order, and differ for two puts of a key,
- * unless those share a run. A put that its own transaction deletes again may commit nothing.
+ * unless those share a run. A put that its own transaction deletes again may commit nothing. No
+ * other request can see the earlier put in either case, and guarantees.md says: "Each request,
+ * including a transaction or script, appears to take effect at one instant".
  *
  * A key may vanish once some clock has reached its expiry, or once it is evicted. It must not
  * return afterwards. Applies always.

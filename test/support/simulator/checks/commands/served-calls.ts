@@ -3,7 +3,7 @@
  * client library gets its reply in time. No call fails, has an unknown outcome, or is stuck.
  * `serializability` and `counters` check that it acts exactly once. In a Dynamo bucket, a write
  * that was in flight on the failed node may have an unknown outcome, but must not wait for its
- * deadline.
+ * deadline. guarantees.md says: "A write in flight on a failed coordinator gets `OUTCOME_UNKNOWN`."
  *
  * Applies if the commands go through the client library.
  */
@@ -30,7 +30,8 @@ class ServedCallsChecker extends BaseChecker {
       onCommand: ({ status, call }) => {
         this.checked++;
         const tookMs = Math.round(call.completedAt! - call.invokedAt);
-        // A unique index rejects a write because of the data, and not because of a fault.
+        // A unique index rejects a write because of the data, and not because of a fault. Such a
+        // call has not failed in the sense of "One failed node fails no call" in guarantees.md.
         const hasReply = status === "ok" || call.code === "UNIQUE_VIOLATION";
         const mayBeUnknown = call.bucket !== "linearizable" && tookMs < UNKNOWN_MS_MAX;
         if (status === "info" && mayBeUnknown) return;

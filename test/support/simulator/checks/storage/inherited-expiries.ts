@@ -1,12 +1,18 @@
 /**
- * Under the rule `newest`, a value expires no later than a newer sibling. This tracker tells which
- * values may have expired in that way, so that checkers treat them like values with a TTL.
+ * guarantees.md says: "Under `newest`, an older sibling expires no later than a newer one." This
+ * tracker tells which values may have expired in that way.
+ *
+ * An expiry explains only what has happened after it. A checker must therefore ask about the moment
+ * at which a read lacked a value, and not about a later one. The time is the one by which the nodes
+ * judge expiry, and not that of their own clocks, because "a wrong clock on a minority of the nodes
+ * expires no key".
  */
 import { formatActor } from "#src/core/model/causality/actor.ts";
 import { compareTimes } from "#src/core/model/causality/hybrid-time.ts";
 import { type CausalRecord, type Dot, EXPIRING } from "#src/core/model/causality/record.ts";
 import { expiryOf, isValue, registerTime } from "#src/core/model/causality/register.ts";
 import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
 import { observeSentRows } from "./sent-rows.ts";
@@ -17,6 +23,8 @@ export class InheritedExpiries {
     onPersist: (_node, writes) => {
       for (const { key, row } of writes) this.#onRecord(key, row && recordOf(row));
     },
+    // A restart resets the latest wall time of a node.
+    onEvent: (node) => this.#readTime(node),
     ...observeSentRows(({ key, delta }) => this.#onRecord(key, deltaOf(delta))),
   };
   readonly #run: RunView;
@@ -26,24 +34,33 @@ export class InheritedExpiries {
   readonly #live: Map<Key, readonly Dot[]> = new Map();
   /** For each removed value, whether it may have expired before a node first removed it. */
   readonly #removed: Map<string, boolean> = new Map();
+  #reachedMs = 0;
 
   constructor(run: RunView) {
     this.#run = run;
   }
 
-  /** Whether a newer value that has not replaced this one has expired by the clock of some node. */
-  mayHaveExpired(key: Key, value: Dot): boolean {
-    const run = this.#run;
+  /** The latest wall time that any node has had so far. */
+  get wallMs(): number {
+    for (const node of this.#run.nodes) this.#readTime(node);
+    return this.#reachedMs;
+  }
+
+  /** Whether a newer value that has not replaced this one has expired by now, or by `wallMs`. */
+  mayHaveExpired(key: Key, value: Dot, wallMs?: number): boolean {
     return (this.#expiring.get(key) ?? []).some(({ dot, record }) => {
       const isNewer = compareTimes(registerTime(dot.payload), registerTime(value.payload)) >= 0;
-      if (!isNewer || isSuperseded(record, value)) return false;
-      return run.nodes.some((node) => run.clocks(node).highestMs >= expiryOf(dot));
+      return isNewer && !isSuperseded(record, value) && (wallMs ?? this.wallMs) >= expiryOf(dot);
     });
   }
 
   /** Whether such an expiry explains why a value is gone. It explains no earlier removal. */
   explainsRemoval(key: Key, value: Dot): boolean {
     return this.#removed.get(nameOf(key, value)) === true;
+  }
+
+  #readTime(node: NodeId): void {
+    this.#reachedMs = Math.max(this.#reachedMs, this.#run.latestWallMs(node));
   }
 
   #onRecord(key: Key, record: CausalRecord | undefined): void {

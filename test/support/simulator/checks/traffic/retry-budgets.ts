@@ -62,10 +62,11 @@ class RetryBudgetsChecker extends BaseChecker {
     if (hedges > hedgesMax) {
       this.violations.push(`${hedges} hedges for ${reads} reads exceed the budget of ${hedgesMax}`);
     }
-    // A get of the key of a command is not in the history, but adds to its client's budget too.
+    // A get of the key of a command is not in the history, but shares its client's budget.
     const others = byClient(run.commandRequests);
-    for (const [client, entries] of byClient(run.history)) {
-      const requests = entries.length + (others.get(client)?.length ?? 0);
+    for (const [client, own] of byClient(run.history)) {
+      const entries = [...own, ...(others.get(client) ?? [])];
+      const requests = entries.length;
       const retries = entries.reduce((sum, entry) => sum + countRetries(entry), 0);
       this.checked += retries;
       const retriesMax = RETRY_RATIO * requests + RETRY_BURST;
