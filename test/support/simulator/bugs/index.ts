@@ -30,6 +30,7 @@ import { BATCH_BUGS } from "./batch-bugs.ts";
 import { RANGE_BUGS } from "./range-bugs.ts";
 import { REGION_BUGS } from "./region-bugs.ts";
 import { REPLACEMENT_BUGS } from "./replacement-bugs.ts";
+import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
 import { WRITE_PATH_BUGS } from "./write-path-bugs.ts";
@@ -44,6 +45,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...TOMBSTONE_GC_BUGS,
   ...MERGE_BUGS,
   ...QUORUM_BUGS,
+  ...REPLICA_BUGS,
   ...BATCH_ACK_BUGS,
   ...WRITE_PATH_BUGS,
   ...UPDATE_BUGS,

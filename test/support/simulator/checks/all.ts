@@ -12,6 +12,7 @@ import { requestBounds } from "./traffic/request-bounds.ts";
 import { layoutRegister } from "./storage/layout-register.ts";
 import { layoutTraffic } from "./traffic/layout-traffic.ts";
 import { replacedValues } from "./replaced-values.ts";
+import { replicaResponses } from "./storage/replica-responses.ts";
 import { replayedValues } from "./replayed-values.ts";
 import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./storage/convergence.ts";
@@ -110,7 +111,7 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     : [sequences, collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),
-    ...(isLinearizable ? [] : [replacedValues]),
+    ...(isLinearizable ? [] : [replacedValues, replicaResponses]),
     // A bucket move replaces the row of a key without a write. The storage is only a model then.
     ...CLUSTER_CHECKERS.filter((each) => each !== storageDurability || !features.hasMoves),
     ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
