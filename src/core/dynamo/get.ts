@@ -46,6 +46,7 @@ export class DynamoRead extends RecordRead {
     const isEnough = this.askReplicas(now);
     if (isEnough || !this.mayCountFallbacks) return;
     for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      // Rule D26: A replica that can be reached may have writes for which there is no hint.
       if (this.isLacking(replica) && this.isUnreachable(replica)) this.#askFallback(now, replica);
     }
   }
@@ -68,6 +69,7 @@ export class DynamoRead extends RecordRead {
   override onFallbackResponse(now: Instant, fallback: NodeId, bytes: Uint8Array): void {
     const record = this.decode(bytes);
     if (record === undefined) return this.onFallbackLost(now, fallback);
+    // Rule D25: Each fallback may have other writes.
     this.#hinted = this.#hinted.join(record);
     this.tracker.acceptFallback(this.#fallbacks!.onAck(fallback));
   }
@@ -126,6 +128,7 @@ export class GetOperation extends ReadOperation<ReplicaRecord> {
   static isLocalQuorum(env: DynamoEnv, { partition, key }: RowId, rules: BucketRules): boolean {
     const layout = env.layout();
     const set = env.replicaSets.of(layout, partition, PLAIN_GET, rules);
+    // Rule D30: Any other get needs the row of another node.
     if ("kind" in set || set.readNeeded > 1 || !set.replicas.includes(env.self)) return false;
     return layout.catalogue.of(key)?.r === undefined && !env.liveness.isDegraded(env.self);
   }

@@ -4,13 +4,21 @@
  *     1. create a new version    2. store it locally    3. send it to all N replicas
  *     4. respond once W nodes have stored it    5. give a hint to a fallback for a failed replica
  *
- * Replicas merge versions, in any order and any number of times. A put therefore needs no lock and
- * no agreement, and two concurrent puts become siblings.
+ * A put needs no lock and no agreement, and two concurrent puts become siblings. This is safe:
+ *
+ * - No version is dropped by mistake. Each has a dot that is never used again, and names the dots
+ *   that it replaces. Replicas merge versions, in any order and any number of times.
+ * - No acknowledged write is lost. It is durable on W distinct nodes, and also on W of the next
+ *   owners while its partition moves.
+ * - No response claims too much. A write fails definitely only if it has stored and sent nothing.
+ *
+ * A comment that starts with a rule refers to docs/internals/safety-rules.md.
  *
  * This class runs a put that simply replaces the key's value. A write that depends on more than the
  * local row, such as a delete or a put with a context, gets its version from a plan. `write.ts`
  * extends this class for those, and continues a put that meets a conflict or a new layout.
  */
+import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { type CausalContext, EMPTY_CONTEXT, joinContexts } from "../model/causality/context.ts";
 import type { NodeId } from "../model/node-id.ts";
@@ -45,7 +53,8 @@ export class PutOperation extends CoordinatorOperation {
 
   start(now: Instant): void {
     const { env } = this;
-    const { id, request, rowId } = this.admitted;
+    const { id, request, rowId, context } = this.admitted;
+    assert(request.operation === "put" && context === undefined, "request {} needs a plan", id);
 
     // Nothing is stored yet, so this is the last moment at which the put can fail definitely.
     const connected = connectedReplicas(env, this.admitted);
@@ -105,6 +114,7 @@ export class PutOperation extends CoordinatorOperation {
    */
   protected decide(now: Instant): void {
     const { tracker } = this.sender;
+    // Rule D18: With fewer than W copies, the loss of fewer than W disks could lose the write.
     if (!this.hasResponded && tracker.isMet) this.onQuorum(now);
     else if (!this.hasResponded && tracker.isImpossible) this.respondUnknown(now, TOO_FEW_LEFT);
     // The operation stays open after its response, because a late replica may still need a hint.
@@ -112,6 +122,7 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   protected onQuorum(now: Instant): void {
+    // Rule D21: A value that the put has missed would show again when the new one expires.
     if (this.conflict !== undefined) return this.writeAgain(now);
     const { env, admitted, sender } = this;
     const receipt = this.receipt(sender.tracker, sender.tracker.acked, 1);
@@ -205,6 +216,7 @@ export class PutOperation extends CoordinatorOperation {
   protected writeAgain(now: Instant): void {
     const { env } = this;
     const { id, startedAt, deadlineAt } = this.admitted;
+    assert(this.sender.tracker.isMet, "request {} commits again without a quorum", id);
     const timeoutMs = Math.max(deadlineAt - startedAt, env.config.requestTimeoutMs);
     const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
     env.restart(now, id, { ...times, gcEpoch: env.gcEpoch() });
@@ -217,6 +229,7 @@ export class PutOperation extends CoordinatorOperation {
 
   /** Ends a write that cannot restart under a new layout, and returns the failure to report. */
   abort(_now: Instant, failure: Failed): Failed {
+    // Rule D19: A replica may have stored the version, and repair would spread it.
     return this.hasWritten ? incomplete(failure) : failure;
   }
 
@@ -260,6 +273,7 @@ export class PutOperation extends CoordinatorOperation {
   }
 
   protected finish(now: Instant, outcome: Outcome): void {
+    assert(!this.sender.isSent, "request {} ends as if it had sent nothing", this.admitted.id);
     this.respond(now, outcome);
     this.close(now);
   }

@@ -15,6 +15,7 @@
  * A replica that reports a matching digest may not have synced that row yet, so a crash can still
  * lose it. Records that are written back are durable.
  */
+import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { write, type RejectReason } from "../protocol/messages.ts";
 import { failed, type FailureCode } from "../protocol/outcomes.ts";
@@ -71,6 +72,7 @@ export class SessionRead extends GetOperation {
     const writeBack = (this.#writeBack ??= this.#startWriteBack(now));
     if (writeBack === undefined || this.hasResponded) return;
     const { tracker } = writeBack;
+    // Rule D29: The next session read may ask any majority.
     if (tracker.isMet) this.succeed(now, this.#result!, tracker.acked);
     else if (tracker.isImpossible) {
       this.fail(now, "too few replicas are available to store the result of the read");
@@ -90,6 +92,7 @@ export class SessionRead extends GetOperation {
   /** Starts the write-back, or responds immediately if none is needed. */
   #startWriteBack(now: Instant): WriteBack | undefined {
     const { quorumRead, env, admitted } = this;
+    assert(quorumRead.tracker.hinted === 0, "session read {} has counted a fallback", admitted.id);
     const merged = quorumRead.merged();
     const stored = quorumRead.upToDateMask();
     const { quorumSets, regions, writeNeeded } = admitted;
@@ -98,7 +101,8 @@ export class SessionRead extends GetOperation {
         ? bitCount(stored) >= writeNeeded
         : regions !== undefined &&
           quorumSets.every(({ mask, needed }) => bitCount(stored & mask) >= needed);
-    if (isStored) {
+    // An absent key has nothing to write back, and must not get an empty row.
+    if (isStored || merged.record.context.length === 0) {
       this.succeed(now, merged, stored);
       return undefined;
     }

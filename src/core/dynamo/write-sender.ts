@@ -5,6 +5,7 @@
  * relay is lost or slow. A replica that does not count toward the quorum never gets a fallback. A
  * strict quorum uses fallbacks like a sloppy one, but does not count them.
  */
+import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import {
@@ -70,6 +71,8 @@ export class WriteSender {
   }
 
   begin(now: Instant, rows: WrittenRows): void {
+    // An acknowledgment names only the request, so it would count for both commits.
+    assert(!this.isSent, "request {} sends two commits under one ID", this.#admitted.id);
     this.isSent = true;
     this.rows = rows;
     this.#sentAt = now;

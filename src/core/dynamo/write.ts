@@ -15,6 +15,7 @@
  * Once rows are sent, the write may become visible at any later time. Every failure from then on is
  * therefore reported as OUTCOME_UNKNOWN.
  */
+import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/keys/key.ts";
@@ -52,6 +53,8 @@ export interface WriteProgress {
 /** Whether a write does more than replace the local row. `plans/value-plan.ts` has the reasons. */
 export function needsPlan(env: DynamoEnv, admitted: AdmittedRequest): boolean {
   const { request, rules, rowId, context } = admitted;
+  // Rule D5: A put without a plan replaces the whole local row, whether its client has seen it or
+  // not.
   if (request.operation !== "put" || context !== undefined || rules.keepsSiblings) return true;
   if (request.value.length > env.config.recordBytesMax) return true;
   if (env.sizeLimits.of(rowId.key) !== undefined) return true;
@@ -76,6 +79,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
 
   /** Returns the operation that goes on after the restart of one that has written. */
   static continuing(before: PutOperation, admitted: AdmittedRequest): WriteOperation {
+    assert(admitted.id !== before.admitted.id, "request {} restarts under its old ID", admitted.id);
     const progress = before instanceof WriteOperation ? before.#progress : progressOf(before);
     return new WriteOperation(before.env, admitted, progress);
   }
@@ -94,6 +98,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
 
   override start(now: Instant): void {
     const { sent } = this.#progress;
+    // Rule D20: A second run of the plan would apply the write twice, under another dot.
     if (sent !== undefined) return this.#resend(now, sent.commit, sent.rows);
     const unreachable =
       this.plan.writes(this).length > 0 ? this.checkNodes(this.#connected) : undefined;
@@ -105,12 +110,14 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
 
   proceed(now: Instant): void {
     if (this.hasResponded) return;
-    // After a pause, a response can arrive before the timer. The client may have moved on by then.
+    // Rule D24: After a pause, a response can arrive before the timer. The client may have moved on
+    // by then.
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     this.admitted.timer.begin(now, "queue");
     const { env, keys, plan } = this;
     const isPrepared = keys.prepare(now, () => plan.reads(now, this));
-    // Failing at once lets go of the keys, and so of the commit.
+    // Rule D23: This write could make that commit permanent for one of its keys alone. Failing at
+    // once lets go of the keys, and so of the commit.
     if (!this.hasResponded && keys.hasUnstoredCommit) return this.finish(now, unstoredCommit(env));
     if (isPrepared) this.#runPlan(now);
   }
@@ -127,9 +134,10 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     else this.#send(now, commit, rows, true);
   }
 
-  /** This node must know its own dots. A delete has none, so the other replicas can store it. */
   #onLocalRefusal(now: Instant, commit: Commit, reason: string): void {
     const { env } = this;
+    // Rule D4: This node must know its own dots. A delete has none, so the other replicas can store
+    // it.
     if (commit.changes.some(({ isMinted }) => isMinted)) {
       return this.finish(now, reason === "damaged" ? damagedRow(env) : noVersion(env, false));
     }
@@ -153,7 +161,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
   #send(now: Instant, commit: Commit, rows: WrittenRows, isStored: boolean): void {
     const { env, admitted } = this;
     // The next plan can run before the disk's completion arrives.
-    if (env.localReplica.wasRejected) this.#onUnstored(commit);
+    if (!isStored || env.localReplica.wasRejected) this.#onUnstored(commit);
     this.#progress.sent = { commit, rows };
     this.keys.onCommitted(commit.changes);
     const self = isStored ? -1 : admitted.writeReplicas.indexOf(env.self);
@@ -170,6 +178,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     const { tracker } = this.sender;
     const progress = this.#progress;
     const { commit } = progress.sent!;
+    // Rule D22: The other replicas would remove the key at its old time.
     if (this.#needsBucketLevel(commit) && !meetsBucketLevel(env, admitted, tracker.acked)) {
       if (meetsBucketLevel(env, admitted, ~tracker.failed)) return;
       return this.respondUnknown(now, `${TTL_RULE}, and too few replicas have stored the write`);
@@ -236,6 +245,7 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
     const { plan, hasCommitted } = this.#progress;
     plan.end?.(now, outcome);
     if (outcome.kind !== "failed") return outcome;
+    // Rule D19: An earlier commit of the request has taken effect.
     if (hasCommitted) return incomplete(outcome);
     if (outcome.code !== "OVERLOADED" || plan.isIsolated !== true) return outcome;
     // `needed` keeps a forwarder from trying a second coordinator, which would not be isolated.
@@ -293,9 +303,9 @@ export class WriteOperation extends PutOperation implements PlannedWrite {
 function progressOf({ env, admitted, sender, conflict }: PutOperation): WriteProgress {
   const plan = new ValuePlan(admitted);
   const delta = decodeRecord(sender.rows.delta)!;
-  // A put that has its quorum restarts only because of a conflict.
   if (sender.tracker.isMet) {
-    plan.onConflict(delta, conflict!);
+    assert(conflict !== undefined, "put {} restarts although it is complete", admitted.id);
+    plan.onConflict(delta, conflict);
     return { plan, sent: undefined, hasCommitted: true };
   }
   const sent = { commit: plan.commitOf(env, admitted, delta), rows: sender.rows };

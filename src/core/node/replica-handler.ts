@@ -116,6 +116,8 @@ export class ReplicaHandler {
   #store(from: NodeId, message: WriteMessage, partition: number): void {
     const { replica, hasUnmarkedChunks, isRefilling, layout } = this.#deps;
     const { id, key, delta, stamp } = message;
+    // Rule D12: A strict quorum relies on this replica to report the values that the put has
+    // missed.
     const mayLackValues = isRefilling(partition) && !layout().catalogue.rulesOf(key).isSloppy;
     const conflict = mayLackValues || hasUnmarkedChunks(partition, key) ? EMPTY_CONTEXT : undefined;
     const waiter = { to: from, id, stamp, conflict };
@@ -139,6 +141,7 @@ export class ReplicaHandler {
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
     const hasChunks = this.#deps.hasUnmarkedChunks(partition, key);
+    // Rule D27: The coordinator takes a match for a copy of its own row.
     if (digest.high === digestHigh && digest.low === digestLow && !hasChunks) {
       return effects.send(from, digestMatch(id));
     }
@@ -239,6 +242,7 @@ export class ReplicaHandler {
     }
     const misplaced = this.#placementError(partition, message.epoch);
     if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return false;
+    // Rule D11: The row may lack a write that this node has acknowledged.
     const problem = misplaced ?? (this.#deps.isRefilling(partition) ? "refilling" : undefined);
     if (problem !== undefined) this.#reject(from, message.id, problem);
     return problem === undefined;
@@ -253,6 +257,7 @@ export class ReplicaHandler {
    */
   #placementError(partition: number, epoch: number): "stale-epoch" | "not-owner" | undefined {
     const layout = this.#deps.layout();
+    // Rule D10: The quorum of an older epoch need not include a current owner.
     if (epoch !== layout.epochOf(partition)) return "stale-epoch";
     if (layout !== this.#heldIn) {
       this.#heldIn = layout;

@@ -132,7 +132,8 @@ export class FallbackSelector {
     const region = layout.regionOf(writeReplicas[replica]!);
     return fallbacks.of(layout, rowId.partition).filter((node) => {
       if (layout.regionOf(node) !== region) return false;
-      // A newer layout may list a former replica as a fallback, but it is still a replica here.
+      // Rule D15: One disk must not count twice. A newer layout may list a former replica as a
+      // fallback, but it is still a replica here.
       return !this.#tried.has(node) && !writeReplicas.includes(node) && liveness.isConnected(node);
     });
   }
@@ -172,14 +173,11 @@ export function connectedReplicas(env: CoordinatorEnv, { writeReplicas }: Admitt
   return connected;
 }
 
-/**
- * An expired hint leaves its write on all replicas but one. If hints expire, a write that needs
- * all replicas therefore cannot count a fallback.
- */
 export function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRequest): boolean {
   if (!config.hintedHandoff) return false;
   if (config.hintExpiryMs === 0) return true;
   const { quorumSets, writeNeeded, writeReplicas } = admitted;
+  // Rule D17: An expired hint leaves its write on all replicas but one.
   if (quorumSets === undefined) return writeNeeded < writeReplicas.length;
   return quorumSets.every(({ mask, needed }) => needed < bitCount(mask));
 }

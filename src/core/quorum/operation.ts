@@ -115,6 +115,7 @@ export function countForwarder(
   tracker: QuorumTracker,
 ): void {
   const isMatch = theirs?.epoch === epoch && theirs.high === high && theirs.low === low;
+  // Rule D27: The read has only the local row, so it would miss anything else in that copy.
   if (isMatch && replicas.includes(forwarder!)) tracker.accept(replicas.indexOf(forwarder!));
 }
 

@@ -33,6 +33,37 @@ test("quorum tracker: is correct for every combination of responses from up to f
   }
 });
 
+test("quorum tracker: is correct for every combination of replicas and fallbacks, in one or two sets", () => {
+  const [PENDING, ACKED, FAILED, AWAITED, HINTED, BOTH] = [0, 1, 2, 3, 4, 5];
+  for (const masks of [[0b1111], [0b0111, 0b1011]]) {
+    for (const primaries of [1, 2]) {
+      const sets = masks.map((mask) => ({ mask, needed: 2, primaries }));
+      for (let combination = 0; combination < 6 ** 4; combination++) {
+        const tracker = new QuorumTracker(4, 2, primaries, sets.length > 1 ? sets : undefined);
+        const states = [0, 1, 2, 3].map((replica) => Math.floor(combination / 6 ** replica) % 6);
+        for (const [replica, state] of states.entries()) {
+          if (state >= FAILED) tracker.reject(replica);
+          if (state >= AWAITED) tracker.expectFallback(replica);
+          if (state >= HINTED) tracker.acceptFallback(replica);
+          if (state === ACKED || state === BOTH) tracker.accept(replica);
+        }
+        const isQuorum = (replicas: number[], fallbacks: number[]): boolean =>
+          masks.every((mask) => {
+            const members = states.filter((_, replica) => (mask & (1 << replica)) !== 0);
+            const direct = members.filter((state) => replicas.includes(state)).length;
+            const hints = members.filter((state) => fallbacks.includes(state)).length;
+            return direct >= primaries && direct + hints >= 2;
+          });
+        const isRight =
+          tracker.isMet === isQuorum([ACKED, BOTH], [HINTED]) &&
+          tracker.isImpossible === !isQuorum([PENDING, ACKED, BOTH], [AWAITED, HINTED]) &&
+          tracker.isComplete === states.every((state) => state !== PENDING && state !== AWAITED);
+        if (!isRight) assert.fail(`${masks.length} sets, ${primaries} primaries: ${states.join()}`);
+      }
+    }
+  }
+});
+
 test("quorum tracker: a duplicate acknowledgment counts once", () => {
   const tracker = new QuorumTracker(3, 2);
   tracker.accept(1);

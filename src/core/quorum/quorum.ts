@@ -71,6 +71,7 @@ export class QuorumTracker {
   }
 
   accept(replica: number): void {
+    assert(replica >= 0 && replica < this.replicaCount, "a quorum has no replica {}", replica);
     this.acked |= 1 << replica;
     this.failed &= ~(1 << replica);
   }
@@ -119,6 +120,7 @@ export class QuorumTracker {
     const lacking = this.#quorumSets.map(({ mask, needed, primaries }) => {
       return needed - this.#countIn(mask, needed - primaries);
     });
+    // Rule D16: A read may use the replicas of any one set.
     return this.needed - Math.max(...lacking);
   }
 
@@ -189,6 +191,7 @@ export class QuorumTracker {
   #countIn(mask: number, fallbacksMax: number): number {
     const direct = bitCount(this.acked & mask);
     if (this.hinted === 0) return direct;
+    // Rule D13: A replica and its fallback are one copy once the hint is delivered.
     return direct + Math.min(fallbacksMax, bitCount(this.hinted & ~this.acked & mask));
   }
 }

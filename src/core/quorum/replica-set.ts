@@ -327,6 +327,7 @@ function quorumSize(
   const requested = level === "default" ? defaults[name] : level;
   const all = levelCount(requested, replicas);
   if (all === undefined) return levelTooHigh(name, requested, replicas);
+  // Rule D14: R + W > N makes two quorums overlap only if both consist of replicas.
   if (primaryLevel === "default") return { all, primaries: defaults.isSloppy ? 1 : all };
   const primaries = levelCount(primaryLevel, replicas);
   if (primaries === undefined) return levelTooHigh(`p${name}`, primaryLevel, replicas);

@@ -11,6 +11,7 @@ import {
   putDelta,
   REGISTER,
 } from "../model/causality/record.ts";
+import { registerPayload } from "../model/causality/register.ts";
 import { type Key, keyOf } from "../model/keys/key.ts";
 import { nodeId } from "../model/node-id.ts";
 import type { CoreEvent } from "../node/events.ts";
@@ -92,6 +93,15 @@ class Fixture {
     return next;
   }
 
+  /** Like `put`, without decoding the row. Returns undefined if that is not possible. */
+  overwrite(): { epoch: number; n: number } | undefined {
+    const put = { value: Uint8Array.of(7), ttlMs: 0, wallMs: 1 };
+    const next = this.replica.planOverwrite(ROW_ID, put);
+    if (next === undefined) return undefined;
+    assert.ok(this.replica.storeOverwrite(ROW_ID, next, WAITER));
+    return dot(next.epoch, next.n);
+  }
+
   putUnder(key: Key): void {
     const next = this.replica.nextDot(key, EMPTY_ROW, undefined);
     assert.ok(next !== undefined);
@@ -125,7 +135,7 @@ test("replica: the first put of a key takes an epoch, and later puts reuse it", 
   assert.deepEqual(fixture.stored.record.context, [createEntry({ ...SELF, epoch: 1 }, 3)]);
 });
 
-test("replica: a put on a row with only other nodes' dots takes a new epoch", () => {
+test("rule D1: a put on a row with only other nodes' dots takes a new epoch", () => {
   const fixture = new Fixture();
   fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
   assert.equal(fixture.stored.reservedEpoch, 0);
@@ -133,7 +143,7 @@ test("replica: a put on a row with only other nodes' dots takes a new epoch", ()
   assert.deepEqual(fixture.reasons, ["first"]);
 });
 
-test("replica: a client context that is ahead of the row forces a new epoch", () => {
+test("rule D1: a client context that is ahead of the row forces a new epoch", () => {
   const cases: readonly [seen: CausalContext, expected: { epoch: number; n: number }][] = [
     [[createEntry({ ...SELF, epoch: 1 }, 2)], dot(1, 3)],
     [[createEntry({ ...SELF, epoch: 1 }, 1)], dot(1, 3)],
@@ -152,7 +162,7 @@ test("replica: a client context that is ahead of the row forces a new epoch", ()
   }
 });
 
-test("replica: epochs from before a crash are not reused", () => {
+test("rule D1: epochs from before a crash are not reused", () => {
   const fixture = new Fixture();
   fixture.put();
   fixture.boot(new EpochLease({ next: 100, end: 200, bootFloor: 99 }));
@@ -166,7 +176,7 @@ test("replica: epochs from before a crash are not reused", () => {
   assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
 });
 
-test("replica: a peer record with an unknown dot of this node reserves an epoch immediately", () => {
+test("rule D2: a peer record with an unknown dot of this node reserves an epoch immediately", () => {
   for (const path of ["apply", "repair"] as const) {
     const fixture = new Fixture();
     fixture.put();
@@ -216,7 +226,7 @@ test("replica: an epoch reserved before a crash is not used", () => {
   assert.equal(fixture.stored.reservedEpoch, 0);
 });
 
-test("replica: a damaged row is never treated as absent", () => {
+test("rule D9: a damaged row is never treated as absent", () => {
   const fixture = new Fixture();
   for (const damage of [DAMAGED, Uint8Array.of(0, 9, 9)] as const) {
     fixture.row = damage;
@@ -231,7 +241,7 @@ test("replica: a damaged row is never treated as absent", () => {
   assert.ok(fixture.events.length >= 4);
 });
 
-test("replica: a repair replaces a damaged row and takes a new epoch", () => {
+test("rule D2: a repair replaces a damaged row and takes a new epoch", () => {
   const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
   fixture.row = DAMAGED;
   fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
@@ -260,7 +270,7 @@ test("replica: without a leased epoch, dots and merges that need one are rejecte
   assert.deepEqual(fixture.put(), dot(1, 1));
 });
 
-test("replica: every apply is persisted and acknowledged when durable, even if it changes nothing", () => {
+test("rule D7: every apply is persisted and acknowledged when durable, even if it changes nothing", () => {
   const fixture = new Fixture();
   fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("x"), id: 1 });
   fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("y"), id: 2 });
@@ -346,12 +356,91 @@ test("replica: digest returns the record's digest, or the absent digest for a mi
   assert.deepEqual(fixture.replica.recordBytes(ROW_ID.partition, KEY), bytes);
 });
 
+test("rule D1: an overwrite without decoding continues only an epoch that is safe to continue", () => {
+  const fixture = new Fixture();
+  assert.equal(fixture.overwrite(), undefined);
+  fixture.put();
+  assert.deepEqual([fixture.overwrite(), fixture.overwrite()], [dot(1, 2), dot(1, 3)]);
+  fixture.boot(new EpochLease({ next: 2, end: 9, bootFloor: 1 }));
+  assert.equal(fixture.overwrite(), undefined);
+  assert.deepEqual([fixture.put(), fixture.overwrite()], [dot(2, 1), dot(2, 2)]);
+  fixture.row = encodeRow(5, fixture.stored.record);
+  assert.equal(fixture.overwrite(), undefined, "the row has a reserved epoch");
+  fixture.row = DAMAGED;
+  assert.equal(fixture.overwrite(), undefined);
+});
+
+test("rule D2: every way to merge a record reserves an epoch, and keeps an earlier reservation", () => {
+  const merges = {
+    receive: (replica: Replica, record: CausalRecord) =>
+      replica.receive(ROW_ID, encodeRecord(record), WAITER),
+    receiveRows: (replica: Replica, record: CausalRecord) =>
+      replica.receiveRows(ROW_ID.partition, [{ key: KEY, delta: encodeRecord(record) }], WAITER),
+    repair: (replica: Replica, record: CausalRecord) =>
+      replica.storeIfNew(ROW_ID, encodeRecord(record)) || replica.repair(ROW_ID, encoded(record)),
+  };
+  for (const [name, merge] of Object.entries(merges)) {
+    for (const hasRow of [false, true]) {
+      const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+      const own = hasRow ? fixture.put() : dot(4, 0);
+      const ahead = putDelta(fixture.loaded().record.context, ownDot(own.epoch, own.n + 1));
+      merge(fixture.replica, ahead);
+      const reservedEpoch = hasRow ? 11 : 10;
+      assert.deepEqual(fixture.stored, { reservedEpoch, record: ahead }, name);
+      const later = putDelta(ahead.context, { ...ownDot(1, 1), ...PEER });
+      merge(fixture.replica, later);
+      assert.deepEqual(fixture.stored, { reservedEpoch, record: later }, name);
+      assert.deepEqual(fixture.put(), dot(reservedEpoch, 1));
+    }
+  }
+});
+
+test("rule D3: each dot that a full disk rejects is followed by a later one", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  const before = fixture.row;
+  fixture.isFull = true;
+  assert.deepEqual([fixture.overwrite(), fixture.replica.wasRejected], [dot(1, 2), true]);
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
+  assert.equal(fixture.overwrite(), undefined);
+  assert.deepEqual(fixture.put(), dot(1, 3));
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
+  fixture.isFull = false;
+  // This write of a peer has not seen the rejected dots.
+  const delta = putDelta(decodeRow(before as Uint8Array)!.record.context, peerDelta(1).dots[0]!);
+  fixture.replica.receive(ROW_ID, encodeRecord(delta), WAITER);
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "durable");
+  assert.deepEqual([fixture.put(), fixture.replica.wasRejected], [dot(1, 4), false]);
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "durable");
+  assert.deepEqual(fixture.reasons, ["first"]);
+});
+
+test("rule D3: a rejected first dot is followed by a later one, although there is no row", () => {
+  const fixture = new Fixture();
+  fixture.isFull = true;
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(1, 1), dot(1, 2)]);
+  fixture.isFull = false;
+  fixture.replica.receive(ROW_ID, encodeRecord(putDelta(EMPTY_CONTEXT, ownDot(1, 7))), WAITER);
+  assert.deepEqual(fixture.put(), dot(2, 1), "a reserved epoch comes after the rejected dots");
+});
+
+test("rule D9: a write of a peer does not replace a damaged row, even if it could replace any", () => {
+  const fixture = new Fixture();
+  fixture.row = DAMAGED;
+  const delta = encodeRecord(peerDelta(1));
+  assert.equal(fixture.replica.receive(ROW_ID, delta, WAITER), "damaged");
+  assert.equal(fixture.replica.receiveRows(3, [{ key: KEY, delta }], WAITER), "damaged");
+  assert.equal(fixture.replica.storeIfNew(ROW_ID, delta), false);
+  assert.deepEqual([fixture.row, fixture.tokens], [DAMAGED, []]);
+});
+
 function dot(epoch: number, n: number): { epoch: number; n: number } {
   return { epoch, n };
 }
 
 function ownDot(epoch: number, n: number): Dot {
-  return { ...SELF, epoch, n, kind: REGISTER, path: "", payload: Uint8Array.of(epoch, n) };
+  const payload = registerPayload({ ms: 0, tick: 0 }, Uint8Array.of(epoch, n));
+  return { ...SELF, epoch, n, kind: REGISTER, path: "", payload };
 }
 
 function peerDelta(n: number): CausalRecord {

@@ -324,6 +324,7 @@ export class Replica {
     if (this.isBlockedByFullDisk(key)) return undefined;
     const own = this.#highestKnown(key, row);
     const claimed = context === undefined ? undefined : highestDotOf(context, this.#identity);
+    // Rule D1: In each of these three cases, the row may lack a dot that this node has issued.
     if (own === undefined) return this.#startEpoch(key, "first");
     if (claimed !== undefined && isAhead(claimed, own)) {
       return this.#startEpoch(key, "context-ahead");
@@ -380,6 +381,7 @@ export class Replica {
     delta: Uint8Array,
     waiter: RequestWaiter | undefined,
   ): RejectReason | "malformed" | undefined {
+    // Rule D6: Any other delta is joined with the row, which may have values that it has not seen.
     if (this.#replacesRow(rowId, delta)) {
       const entry = this.#entryOf(rowId, delta, waiter?.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
@@ -778,6 +780,7 @@ export class Replica {
     }
     if (waiter === undefined) return;
     if ("to" in waiter) {
+      // Rule D7: A crash would undo a copy that the coordinator has counted.
       this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.conflict);
     } else if (result === "durable") waiter.onDurable(now);
   };
@@ -792,6 +795,7 @@ export class Replica {
       // The coordinator of a batch checks only its own rows, which may be much smaller than these.
       if (loadedBytes > this.#recordBytesMax) return "full";
       const row = this.#merge(partition, change);
+      // Rule D8: A part of an atomic batch would spread by repair without the rest.
       if (typeof row === "string") return row;
       if (typeof row.before === "object" && kindOf(change.key) === "tuple") {
         loadedBytes += recordBytesOf(row.before).length;
@@ -815,6 +819,7 @@ export class Replica {
     const stored = encoded
       ? { reservedEpoch: 0, record: deleteDelta(encoded.before) }
       : this.#decode(partition, key, before);
+    // Rule D9: The delta alone would replace the writes that the row had.
     if (stored === DAMAGED) return "damaged";
     // A new dot uses the reserved epoch or a later one, so it clears the reservation.
     const reserved = isMinted ? 0 : this.#reservedAfter(key, stored, delta);
@@ -841,6 +846,7 @@ export class Replica {
     const row = this.load(partition, key);
     if (row === DAMAGED) return undefined;
     const { dots, context } = row.record;
+    // Rule D12: The coordinator has read nothing, so only this tells it what it has missed.
     return dots.every((dot) => contains(delta.context, dot, dot.n)) ? undefined : context;
   }
 
@@ -977,6 +983,7 @@ export class Replica {
     if (theirs === undefined) return this.#reservedIn(row);
     const own = this.#highestKnown(key, row);
     if (own !== undefined && !isAhead(theirs, own)) return this.#reservedIn(row);
+    // Rule D2: The row has lost dots of this node, and the record need not have the latest one.
     return this.#startEpoch(key, "replica-ahead")?.epoch;
   }
 
@@ -984,6 +991,7 @@ export class Replica {
   #highestKnown(key: Key, row: Row): LocalDot | undefined {
     const stored = this.#highestStored(row);
     const unpersisted = this.#unpersisted.get(key);
+    // Rule D3: Other replicas may have stored a dot that the local disk has rejected.
     return unpersisted !== undefined && (!stored || isAhead(unpersisted, stored))
       ? unpersisted
       : stored;

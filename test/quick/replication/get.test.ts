@@ -193,7 +193,7 @@ test("get: honors a timeout shorter than the speculative read delay", () => {
   cluster.finish();
 });
 
-test("get: an unreadable local or remote row does not count as absent", () => {
+test("rule D9: an unreadable local or remote row does not count as absent", () => {
   for (const damaged of ["a", "b"]) {
     const cluster = clusterWith("x");
     cluster.disconnect("a", "c");

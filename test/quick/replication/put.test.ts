@@ -158,7 +158,7 @@ test("put: an empty value is stored and returned", () => {
   cluster.finish();
 });
 
-test("put: is acknowledged only when W distinct replicas have stored it durably", () => {
+test("rule D18: a put is acknowledged only when W distinct replicas have stored it durably", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
   const [toB] = cluster.drop({ kind: "write", to: "b" });
@@ -186,7 +186,7 @@ test("put: is acknowledged only when W distinct replicas have stored it durably"
   cluster.finish();
 });
 
-test("put: duplicate acknowledgments count as one replica", () => {
+test("rule D13: duplicate acknowledgments count as one replica", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 3 });
   cluster.drop({ kind: "write", to: "c" });
@@ -222,7 +222,7 @@ test("put: stores nothing when too few replicas are reachable", () => {
   cluster.finish();
 });
 
-test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have taken effect", () => {
+test("rule D19: a timeout after sending is OUTCOME_UNKNOWN, and the write may have taken effect", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), timeoutMs: 300 });
   cluster.deliver({ kind: "write", to: "b" });
@@ -277,33 +277,6 @@ test("put: a local or remote replica with a full disk does not count toward W", 
   }
 });
 
-test("put: the next plan sees a put that the coordinator's full disk has rejected", (t) => {
-  keepFullCoordinator(t);
-  const cluster = new SmallCluster();
-  cluster.at("a").disk = "full";
-  const put = cluster.submit("a", { operation: "put", value: bytesOf("5") });
-  // With R = 1, only the coordinator's own knowledge can show the value to the increment.
-  const body = callOf(commandNamed("incr")!, []);
-  const increment = cluster.submit("a", { operation: "mutate", body, r: 1 });
-  cluster.run();
-  assert.equal(kindOrCode(cluster.reply(put)), "stored");
-  const outcome = cluster.reply(increment);
-  assert.equal(outcome.kind === "reply" && Number(outcome.reply), 6);
-  assert.deepEqual(valuesOf(cluster.get("b")), ["6"]);
-  cluster.finish();
-});
-
-test("put: a coordinator repairs its unreadable row first, unless too few copies are readable", () => {
-  const cluster = new SmallCluster();
-  cluster.put("a", "old");
-  cluster.at("a").damage(KEY);
-  assert.equal(kindOrCode(cluster.put("a", "new", { w: "all" })), "stored");
-  assert.deepEqual(cluster.at("a").values(), ["new"]);
-  for (const name of "ab") cluster.at(name).damage(KEY);
-  assert.equal(kindOrCode(cluster.put("a", "newer")), "DAMAGED");
-  cluster.finish();
-});
-
 test("put: a replica with an unreadable row rejects the puts of another coordinator", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "old");
@@ -323,7 +296,7 @@ function numbersOf(outcome: Outcome): [code: string, needed: number, got: number
   return [outcome.code, outcome.needed, outcome.got];
 }
 
-test("put: a coordinator whose disk was full never reuses a dot", (t) => {
+test("rule D3: a coordinator whose disk was full never reuses a dot", (t) => {
   keepFullCoordinator(t);
   const cluster = new SmallCluster();
   assert.equal(kindOrCode(cluster.put("a", "before")), "stored");

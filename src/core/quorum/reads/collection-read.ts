@@ -140,7 +140,8 @@ export class CollectionRead extends CoordinatorOperation {
       // A row that was damaged after the syncs began has not been requested from anyone.
       if (collection.rollbacks === this.#rollbacks) collection.resetDamagedRows();
     }
-    if (!env.isRefilling(rowId.partition)) this.#tracker.accept(self);
+    // A node that has just lost its replica to a layout change can still complete a write.
+    if (self >= 0 && !env.isRefilling(rowId.partition)) this.#tracker.accept(self);
   }
 
   /**

@@ -21,6 +21,7 @@
  *
  * A subclass defines what is read: the record of one key (`record-read.ts`) or a page of a range.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/node-id.ts";
 import { type ReplicationMessage, type RejectReason } from "../../protocol/messages.ts";
@@ -234,6 +235,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   protected merge(): T {
     let merged = this.#local;
+    // Rule D25: Any one of the responses may be the only one that has a write.
     for (const other of this.#others ?? []) if (other !== undefined) merged = merged.join(other);
     return merged;
   }
@@ -255,6 +257,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
    * responses are compared from then on too.
    */
   startReadRepair(now: Instant, skipMask: number): void {
+    assert(this.tracker.isMet, "read {} has a result without a quorum", this.admitted.id);
     if (this.#isRepairing) return;
     this.#isRepairing = true;
     this.#emitHedgeWon();
@@ -282,10 +285,8 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   }
 
   /**
-   * Replaces damaged rows with the merged record, if it comes from a majority or from all other
-   * replicas. A row repaired from fewer would count toward quorums again, but might lack an
-   * acknowledged write. If no copy is readable, the row stays damaged, because its value is unknown
-   * and not absent. With several regions, no majority has every write of every level.
+   * Replaces damaged rows with the merged record. If no copy is readable, a row stays damaged,
+   * because its value is unknown and not absent.
    */
   #repairDamaged(late: boolean): void {
     const { replicas, regions } = this.admitted;
@@ -293,6 +294,8 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     const damaged = this.#damaged;
     if (damaged === 0 || this.tracker.acked === 0) return;
     const isMajority = regions === undefined && bitCount(this.tracker.acked) * 2 > replicas.length;
+    // Rule D28: The row would count toward quorums again, but might lack an acknowledged write.
+    // With several regions, no majority has every write of every level.
     if (!isMajority && (this.tracker.acked | damaged) !== allMask) return;
     this.#damaged = 0;
     for (let replica = 0; replica < replicas.length; replica++) {
@@ -329,8 +332,9 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   }
 
   #countLocal(isDamaged: boolean): void {
-    if (isDamaged) this.#markDamaged(this.#self);
-    else if (this.#isSelfRefilling()) this.#refilling = 1 << this.#self;
+    if (isDamaged) return this.#markDamaged(this.#self);
+    // Rule D11: The local row may lack a write that this node has acknowledged.
+    if (this.#isSelfRefilling()) this.#refilling = 1 << this.#self;
     else this.tracker.accept(this.#self);
   }
 
