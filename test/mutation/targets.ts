@@ -40,6 +40,22 @@ export const TARGETS: readonly Target[] = [
   },
   {
     sources: [
+      "src/core/repair/tombstone-gc/tombstone-gc.ts",
+      "src/core/repair/tombstone-gc/leader.ts",
+      "src/core/repair/tombstone-gc/round.ts",
+      "src/core/repair/tombstone-gc/participant.ts",
+      "src/core/repair/tombstone-gc/epoch-barrier.ts",
+      "src/core/repair/tombstone-gc/gc-epochs.ts",
+      "src/core/cluster/startup/restore-check.ts",
+    ],
+    tests: [
+      "src/core/repair/tombstone-gc/",
+      "src/core/cluster/startup/restore-check.test.ts",
+      "test/quick/rules/gc-rounds.test.ts",
+    ],
+  },
+  {
+    sources: [
       "src/core/cluster/register/",
       "src/core/cluster/rebalance/layout-register.ts",
       "src/core/cluster/rebalance/vote-recovery.ts",

@@ -28,7 +28,9 @@ import {
   type NewVersion,
   storeVersion,
 } from "../plans/plain-put.ts";
+import { rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
+import type { HeldKeys } from "../quorum/env.ts";
 import { connectedReplicas, reachableNodes } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
 import type { DynamoEnv } from "./env.ts";
@@ -218,8 +220,7 @@ export class PutOperation extends CoordinatorOperation {
     const { id, startedAt, deadlineAt } = this.admitted;
     assert(this.sender.tracker.isMet, "request {} commits again without a quorum", id);
     const timeoutMs = Math.max(deadlineAt - startedAt, env.config.requestTimeoutMs);
-    const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
-    env.restart(now, id, { ...times, gcEpoch: env.gcEpoch() });
+    env.restart(now, id, { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs });
   }
 
   /** Whether a version has been sent, so that the request cannot start from the beginning. */
@@ -235,7 +236,6 @@ export class PutOperation extends CoordinatorOperation {
 
   expire(now: Instant): void {
     if (!this.hasResponded) this.respondUnknown(now, TIMED_OUT);
-    this.sender.hintCurrentRows(now);
     this.close(now);
   }
 
@@ -246,6 +246,10 @@ export class PutOperation extends CoordinatorOperation {
 
   protected abandonPending(now: Instant): void {
     this.sender.abandonPending(now);
+  }
+
+  override get heldKeys(): HeldKeys["keys"] {
+    return this.sender.isSent ? rowsOf(this.sender.rows).map(({ key }) => key) : super.heldKeys;
   }
 
   override get unacknowledged(): number {

@@ -8,14 +8,7 @@
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
-import {
-  hint,
-  inlineFirst,
-  write,
-  type WriteMessage,
-  rowsOf,
-  type WrittenRows,
-} from "../protocol/messages.ts";
+import { hint, write, type WriteMessage, rowsOf, type WrittenRows } from "../protocol/messages.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "../quorum/operation.ts";
 import { type QuorumTracker } from "../quorum/quorum.ts";
 import { FallbackSelector, mayUseFallbacks } from "../quorum/fallback-selector.ts";
@@ -171,23 +164,6 @@ export class WriteSender {
   /** Call this before closing early, because another region may not have the write at all. */
   hintRemote(now: Instant): void {
     for (const region of this.#admitted.regions?.remote ?? []) this.hintUnacknowledged(now, region);
-  }
-
-  /**
-   * Like `hintRemote`, at the end of the operation's GC epoch. The deltas could then resurrect a
-   * deleted value, so the hints get the current local rows instead.
-   */
-  hintCurrentRows(now: Instant): void {
-    const { regions, rowId, epoch } = this.#admitted;
-    if (regions === undefined || (this.pending & ~this.#hintedLocally) === 0) return;
-    if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
-    const rows = rowsOf(this.rows).flatMap(({ key }) => {
-      const delta = this.#env.localReplica.recordBytes(rowId.partition, key);
-      return typeof delta === "object" ? [{ key, delta: delta.slice() }] : [];
-    });
-    if (rows.length === 0) return;
-    this.rows = inlineFirst(rows);
-    this.hintRemote(now);
   }
 
   /** The other replicas of a lost relay's region get the write directly. */

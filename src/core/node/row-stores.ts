@@ -131,6 +131,7 @@ export function tombstoneGcStore(node: StoreDeps): TombstoneGcStore {
       node.handoff.hasHint(partition, key, ignored) ||
       node.logs.holds(partition, key) ||
       node.layouts.misplaced.mayHave(bucketOf(key)),
+    hasOpenValue: (key) => node.coordinator.openKeys.hasValueOf(key),
     collect: (partition, key, digest, kind, isConfirmed, isLeader) =>
       node.replica.collect({ partition, key }, digest, kind, isConfirmed, isLeader),
     persist: (write, onCompleted) => persist(node, write, onCompleted),
@@ -250,6 +251,7 @@ export function canExpireWithout(node: StoreDeps, key: Key, absent: readonly Nod
   const { layout } = node;
   const [bucket, partition] = [bucketOf(key), layout.partitioner.of(key)];
   const owners = layout.owners(partition);
+  // Rule G16: An owner that knows of a longer TTL must take part, so that it can block the key.
   if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
   const sets = copysetsOf(layout, bucket, node.deps.config.w, partition);
   return neededMembers(sets, absent, replacedMembers(layout)).length === 0;

@@ -50,7 +50,7 @@ import { LoadMonitor } from "../routing/load/load-monitor.ts";
 import { SlowNodes } from "../routing/load/slow-nodes.ts";
 import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
-import { rowDeadFromMs } from "../storage/row.ts";
+import { isDeadRow, rowDeadFromMs } from "../storage/row.ts";
 import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
 import { dropsExpiredValue } from "./dropped-keys.ts";
@@ -266,6 +266,7 @@ export class Subsystems {
    */
   isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
     if (this.tombstoneGc.isGcEpochExpired(this.now, from, gcEpoch)) return true;
+    // Rule G11: A node with a new disk learns the GC epoch only from the handshake.
     return !this.peers.hasConnection(from) && this.layout.node(from) !== undefined;
   }
 }
@@ -506,7 +507,9 @@ function createReplica(
       const { partition, key } = rowId;
       if (node.layout.partitioner.isMisplaced(partition, key)) return;
       node.layouts.mover.onWritten(node.now, rowId);
-      if (!pending.isMerging) node.coordinator.openKeys.onRow(key);
+      // The collection of a tombstone changes nothing that a plan has seen, so none starts again.
+      const isCollected = row === undefined && typeof before === "object" && isDeadRow(before, 0);
+      if (!pending.isMerging && !isCollected) node.coordinator.openKeys.onRow(key);
       if (before === DAMAGED) {
         node.logs.onRowRepaired(node.now, partition);
         node.layouts.onRowReplaced(node.now, partition);
@@ -539,10 +542,8 @@ function createTombstoneGc(node: Subsystems): TombstoneGc {
     random: node.deps.random.fork("purge"),
     store: tombstoneGcStore(node),
     job: node.background.job("tombstone-gc"),
-    onGcEpoch: (now, oldest) => {
-      node.coordinator.abortBefore(now, oldest);
-      node.logs.abortBefore(now, oldest);
-    },
+    onGcEpoch: (now, oldest) => node.logs.abortBefore(now, oldest),
+    renewRequests: (gcEpoch) => node.coordinator.renewBefore(gcEpoch),
     onCollectMissed: (now, peer) => node.antiEntropy.onWriteMissed(now, peer),
   });
 }

@@ -145,6 +145,11 @@ export class OpenKeys {
     return (this.#keys.size > 0 && this.#keys.has(key)) || !!this.rangeHoldOf(key, Infinity);
   }
 
+  /** Whether the open writes know a value of the key, which its row may no longer have. */
+  hasValueOf(key: Key): boolean {
+    return this.#keys.get(key)?.known.isTombstone === false;
+  }
+
   /**
    * Returns the hold of a listed range that has the key. A write waits only for the programs that
    * arrived before it, or a series of overlapping ones could keep it waiting forever.

@@ -231,7 +231,12 @@ export interface RequestChanges {
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;
   readonly deadlineAt?: Instant;
-  readonly gcEpoch?: number;
+}
+
+/** The keys of which an operation may hold old records. Without `keys`, it is any key. */
+export interface HeldKeys {
+  readonly partition: number;
+  readonly keys: readonly Key[] | undefined;
 }
 
 export interface CoordinatorEnv extends TimerEnv {

@@ -29,7 +29,7 @@ import {
 } from "../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../protocol/requests.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
-import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
+import type { CoordinatorEnv, HeldKeys, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { RequestTimer } from "./request-timer.ts";
@@ -68,8 +68,8 @@ export interface AdmittedRequest {
    * The partition epoch (the layout epoch in which the partition last changed) of these replicas.
    */
   readonly epoch: number;
-  /** The GC epoch in which the request started. Its messages carry this epoch. */
-  readonly gcEpoch: number;
+  /** The GC epoch in which the request started or was last renewed. Its messages carry it. */
+  gcEpoch: number;
   /** R and W: the number of responses that the read phase and the write phase need. */
   readonly readNeeded: number;
   readonly writeNeeded: number;
@@ -254,6 +254,11 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
    */
   protected get overdue(): number {
     return 0;
+  }
+
+  /** The keys whose tombstones must stay if the operation outlives its GC epoch. */
+  get heldKeys(): HeldKeys["keys"] {
+    return [this.admitted.rowId.key];
   }
 
   get hasResponded(): boolean {

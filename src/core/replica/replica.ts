@@ -722,6 +722,7 @@ export class Replica {
       return;
     }
     const before = this.rowWithDigest(rowId, digest);
+    // Rule G15: A write since the confirmation must stay.
     if (before === undefined) return;
     if (kind === "prunable") return this.#prune(rowId, row);
     const { context, dots, isTombstone } = row.record;

@@ -43,6 +43,7 @@ import {
 } from "../protocol/requests.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
 import type {
+  HeldKeys,
   RequestSpan,
   Liveness,
   LocalCollections,
@@ -445,14 +446,17 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     for (const id of this.#operations.ids()) this.#operations.get(id)?.onPeerLost(now, peer);
   }
 
-  /**
-   * Expires operations from earlier GC epochs. They may hold values whose tombstones are collected.
-   */
-  abortBefore(now: Instant, gcEpoch: number): void {
+  /** Moves the operations from before this GC epoch to the current one, and returns their keys. */
+  renewBefore(gcEpoch: number): readonly HeldKeys[] {
+    const held: HeldKeys[] = [];
     for (const id of this.#operations.ids()) {
-      const operation = this.#operations.get(id);
-      if (operation !== undefined && operation.admitted.gcEpoch < gcEpoch) operation.expire(now);
+      const operation = this.#operations.get(id)!;
+      const { admitted } = operation;
+      if (admitted.gcEpoch >= gcEpoch) continue;
+      held.push({ partition: admitted.rowId.partition, keys: operation.heldKeys });
+      admitted.gcEpoch = this.gcEpoch();
     }
+    return held;
   }
 
   /**

@@ -503,7 +503,7 @@ test("rule L21: a queued write that has failed before its deadline is not sent",
   send(first, "incr");
   const { mock } = t.mock.method(LinearizableOperation.prototype, "start");
   const [queued, dependent] = [send(first, "incrby 10"), send(first, "incr")];
-  // The coordinator does this when the GC epoch of a request expires.
+  // The queued write ends before the deadline that its proposal has.
   const operation = mock.calls[0]!.this as LinearizableOperation;
   operation.expire(operation.admitted.startedAt + 40);
   acceptances.release();

@@ -123,7 +123,7 @@ test("node: requests the layout when a rejected vote or anti-entropy round revea
   }
 });
 
-test("node: a new disk does not store a write from before the GC epoch of its peers", () => {
+test("rule G11: a new disk does not store a write from before the GC epoch of its peers", () => {
   const cluster = new SmallCluster();
   cluster.submit("a", { operation: "put", value: bytesOf("deleted and collected since") });
   const late = cluster.drop({ to: "c" });

@@ -45,7 +45,7 @@ const TABLE: readonly (readonly [others: number, answers: string, gives: Restore
 ];
 
 for (const [others, reports, expected] of TABLE) {
-  test(`restore check: ${others} others, GC epoch ${OWN_GC_EPOCH}, reports "${reports}": ${expected}`, () => {
+  test(`rule G17: ${others} others, GC epoch ${OWN_GC_EPOCH}, reports "${reports}": ${expected}`, () => {
     assert.equal(new RestoreCheck(OWN_GC_EPOCH, others).verdict(reportsOf(reports)), expected);
   });
 }

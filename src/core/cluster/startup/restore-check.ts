@@ -77,6 +77,7 @@ export class RestoreCheck {
 
   /** Takes one report per member that has responded. */
   verdict(reports: readonly GcEpochReport[]): RestoreVerdict {
+    // Rule G17: Two epochs after the copy, the tombstones of its values may have been collected.
     const isRecent = reports.every(({ gcEpoch }) => gcEpoch < this.staleFromGcEpoch);
     const verified = reports.filter(({ isVerified }) => isVerified).length;
     if (verified >= this.needed) return isRecent ? "keep" : "discard";

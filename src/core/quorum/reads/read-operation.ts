@@ -15,8 +15,9 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/node-id.ts";
 import type { ReadResponse, RejectReason } from "../../protocol/messages.ts";
 import { failed, type FailureCode } from "../../protocol/outcomes.ts";
-import type { CoordinatorEnv } from "../env.ts";
+import type { CoordinatorEnv, HeldKeys } from "../env.ts";
 import type { Mergeable, QuorumRead } from "./quorum-read.ts";
+import { PageRead } from "./range.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "../operation.ts";
 import { formatNames } from "../../model/node-id.ts";
 
@@ -98,6 +99,11 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   override abandon(now: Instant): void {
     this.fail(now, "the client disconnected or canceled the request");
     this.proceed(now);
+  }
+
+  /** The responses to the read of a range may have any of its keys. */
+  override get heldKeys(): HeldKeys["keys"] {
+    return this.quorumRead instanceof PageRead ? undefined : super.heldKeys;
   }
 
   protected override get overdue(): number {

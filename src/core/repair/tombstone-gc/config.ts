@@ -10,8 +10,8 @@ export interface TombstoneGcConfig {
    */
   readonly intervalMs: number;
   /**
-   * The minimum duration of a GC epoch. Work that spans two epoch changes is aborted, so this is
-   * longer than a typical request.
+   * The minimum duration of a GC epoch. A message that is in flight for over half of it may be
+   * rejected, and a request that lasts so long may delay the collection of its keys.
    */
   readonly gcEpochMs: number;
   /** A round is aborted if it takes longer than this plus two GC epochs. */

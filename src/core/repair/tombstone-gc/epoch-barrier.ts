@@ -10,6 +10,7 @@
  * While rounds wait, the leader starts the next epoch as soon as all members have spent the minimum
  * duration in the current one. Leaders need no coordination, since all of them start the same one.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/node-id.ts";
 import type { GcEpochs } from "./gc-epochs.ts";
@@ -95,7 +96,10 @@ export class GcEpochBarrier<Item> {
   /** Returns the items that are now released. */
   onResponse(now: Instant, from: NodeId, response: GcEpochResponse): readonly Item[] {
     const poll = this.#poll;
+    // Rule G7: A response to an earlier poll may be from before the watch of a round.
     if (poll?.id !== response.id || !poll.waiting.delete(from)) return [];
+    const { current } = this.#deps.gcEpochs;
+    assert(response.gcEpoch <= current, "GC epoch {} was not adopted", response.gcEpoch);
     poll.lowest = Math.min(poll.lowest, response.gcEpoch);
     poll.highest = Math.max(poll.highest, response.gcEpoch);
     poll.remainingMs = Math.max(poll.remainingMs, response.remainingMs);
@@ -116,6 +120,7 @@ export class GcEpochBarrier<Item> {
     }
     let released: readonly Item[] = [];
     for (const [gcEpoch, held] of this.#held) {
+      // Rule G8: A member in an earlier epoch still accepts messages from before the watch.
       if (gcEpoch > lowest) continue;
       released = released.concat(held);
       this.#held.delete(gcEpoch);

@@ -4,18 +4,20 @@
  *     GC epoch   6          7          8
  *            ────┼──────────┼──────────┼────────
  *     an operation that starts in epoch 6 stamps its messages with 6
- *                                      └─ from here on, epoch 6 is rejected and its work is aborted
+ *                                 ▲    └─ from here on, messages of epoch 6 are rejected
+ *                                 └─ if it is still open, it blocks its keys and goes on in 7
  *
  * A tombstone can be removed safely once no node has the deleted value. Rows and hints can be
- * inspected, but messages and operations in flight cannot, and they can be delayed indefinitely.
- * Time is therefore divided into GC epochs, through which all members advance in order. All work
- * for a client or a peer carries the epoch in which it started, and work from before the previous
- * epoch is rejected or aborted. Once all members have advanced twice, no earlier work remains. No
- * clocks are compared.
+ * inspected, but messages in flight cannot, and they can be delayed indefinitely. Time is therefore
+ * divided into GC epochs, through which all members advance in order. All work for a client or a
+ * peer carries the epoch in which it started, and messages from before the previous epoch are
+ * rejected. Once all members have advanced twice, no earlier message can be stored, and each
+ * earlier request has ended or has blocked its keys. No clocks are compared.
  *
  * A node persists an epoch before it stamps any message with it, so a restart never falls back
  * behind an epoch that it has used.
  */
+import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/keys/key.ts";
@@ -75,6 +77,7 @@ export class GcEpochs {
   }
 
   onDurable(gcEpoch: number): void {
+    assert(gcEpoch <= this.#current, "GC epoch {} is durable before it has started", gcEpoch);
     if (gcEpoch > this.#durable) this.#durable = gcEpoch;
   }
 

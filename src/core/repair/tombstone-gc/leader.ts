@@ -214,6 +214,7 @@ export class GcLeader {
     const round = this.#requests.get(response.id)?.round;
     if (round?.onResponse(from, response) !== true) return;
     if (round.step === "collect") return this.#finish(now, round, "collected", undefined);
+    // Rule G8: Messages from before the watch may still be in flight.
     if (round.step === "watch" && round.needsEpochs) {
       this.#requests.delete(round.id);
       return this.#barrier.add(now, round);
@@ -395,6 +396,7 @@ export class GcLeader {
     const absent = this.#absent;
     if (kind !== "expired") {
       if (absent.length > 0) this.#index.defer(now, row);
+      // Rule G6: A member that is down may have a hint or an older row.
       return absent.length === 0;
     }
     const method = this.#deps.store.expiryOf(now, row.partition, row.key, absent);

@@ -45,6 +45,7 @@ class Fixture {
       get: () => undefined,
       match: (_partition, key) => this.kinds.get(key),
       hasHint: (_partition, key) => this.hints.has(key),
+      hasOpenValue: () => false,
       collect: (_partition, _key, _digest, _kind, isConfirmed) => this.confirmed.push(isConfirmed),
       persist: (write, done) => this.persisted.push({ write, done }),
     },

@@ -11,6 +11,7 @@
  * Dropping a watch is always safe, so the member drops the oldest ones when they time out or exceed
  * its memory limit. `round.ts` describes the steps.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
@@ -37,7 +38,10 @@ export interface GcParticipantDeps {
   readonly config: TombstoneGcConfig;
   readonly gcEpochs: GcEpochs;
   readonly random: Random;
-  readonly store: Pick<TombstoneGcStore, "get" | "match" | "hasHint" | "collect" | "persist">;
+  readonly store: Pick<
+    TombstoneGcStore,
+    "get" | "match" | "hasHint" | "hasOpenValue" | "collect" | "persist"
+  >;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: GcMessage) => void;
@@ -84,6 +88,7 @@ export class GcParticipant {
   onWatch(now: Instant, from: NodeId, request: GcWatchRequest): void {
     const { config, layout, random } = this.#deps;
     const { id, epoch, rows } = request;
+    // Rule G14: The leader's layout may lack a member, or name other replicas.
     if (epoch !== layout().epoch) return this.#reject(from, id);
     const known = this.#rounds.get(roundName(from, id));
     if (known !== undefined) {
@@ -104,6 +109,7 @@ export class GcParticipant {
     while (this.#bytes > config.watchedBytesMax && this.#rounds.size > 0) this.#end(this.#oldest!);
     this.#rounds.set(roundName(from, id), round);
     this.#watchMatching(round, request);
+    // Rule G4: A crash could bring back the row from before the delete, or a delivered hint.
     this.persistGcEpoch((isDurable) => {
       if (this.#rounds.get(roundName(from, id)) !== round) return;
       if (!isDurable) return this.#end(round);
@@ -113,11 +119,13 @@ export class GcParticipant {
   }
 
   /** The caller has already adopted the request's GC epoch. */
-  onEpochRequest(now: Instant, from: NodeId, { id }: GcEpochRequest): void {
+  onEpochRequest(now: Instant, from: NodeId, request: GcEpochRequest): void {
     const { gcEpochs, config, send } = this.#deps;
-    const gcEpoch = gcEpochs.current;
+    const [{ id }, gcEpoch] = [request, gcEpochs.current];
+    assert(gcEpoch >= request.gcEpoch, "GC epoch {} was not adopted", request.gcEpoch);
     const remainingMs = Math.ceil(Math.max(0, config.gcEpochMs - gcEpochs.ageMs(now)));
     const response = { kind: "gc-epoch-response", id, gcEpoch, remainingMs } as const;
+    // Rule G9: After a crash, this member would accept the messages of an expired epoch again.
     if (gcEpochs.isDurable) return send(from, response);
     this.persistGcEpoch((isDurable) => {
       if (isDurable) send(from, response);
@@ -126,7 +134,12 @@ export class GcParticipant {
 
   onConfirm(from: NodeId, { id, watch }: GcConfirmRequest): void {
     const round = this.#rounds.get(roundName(from, id));
+    // Rule G5: Any other watch has missed the writes and hints from before its start.
     if (round?.watch !== watch || round.state === "persisting") return this.#reject(from, id);
+    for (const [index, key] of round.keys.entries()) {
+      // Rule G13: Once the tombstone is gone, the next plan would see that value again.
+      if (this.#deps.store.hasOpenValue(key)) this.onChange(round.partitions[index]!, key);
+    }
     round.state = "confirmed";
     this.#respond(round, "confirm");
   }
@@ -152,9 +165,13 @@ export class GcParticipant {
     return this.#watched[partition]?.get(key)?.leader === this.#deps.self;
   }
 
-  /** Blocks the key, because its row was written or a hint was stored for it. */
+  /** Blocks the key, because its row was written, or a hint or a request has a record of it. */
   onChange(partition: number, key: Key): void {
     this.#watched[partition]?.delete(key);
+  }
+
+  blockPartition(partition: number): void {
+    this.#watched[partition] = undefined;
   }
 
   endRound(leader: NodeId, id: number): void {
@@ -192,7 +209,9 @@ export class GcParticipant {
         rowKind === "expired"
           ? this.#agreesToExpiry(round.leader, partition, row)
           : this.#hasNoOtherRow(partition, row, rowKind);
-      if (!isMatch || store.hasHint(partition, row.key, absent)) continue;
+      if (!isMatch) continue;
+      // Rule G2: The hint would be delivered after the collection, whatever it holds.
+      if (store.hasHint(partition, row.key, absent)) continue;
       (this.#watched[partition] ??= new Map()).set(row.key, round);
     }
   }
@@ -203,6 +222,7 @@ export class GcParticipant {
    */
   #hasNoOtherRow(partition: number, row: GcCandidate, kind: Collectable): boolean {
     const { store, layout, self } = this.#deps;
+    // Rule G1: Repair would copy any other row to the replicas that have removed the tombstone.
     return layout().isHolder(self, partition)
       ? store.match(partition, row.key, row) === kind
       : typeof store.get(partition, row.key) !== "object";
@@ -216,11 +236,13 @@ export class GcParticipant {
     const { store, layout, self, isUp } = this.#deps;
     if (!layout().isOwner(self, partition)) return true;
     const accepted = expiryLeaderOf(layout(), partition, (id) => id === self || isUp(id));
+    // Rule G16: Another row may have a longer TTL, and the leader's clock may be ahead.
     return leader === accepted && store.match(partition, row.key, row) === "expired";
   }
 
   #end(round: WatchedRound): void {
-    this.#rounds.delete(roundName(round.leader, round.id));
+    const wasWatched = this.#rounds.delete(roundName(round.leader, round.id));
+    assert(wasWatched, "GC round {} has ended twice", round.id);
     this.#bytes -= round.bytes;
     for (const [index, key] of round.keys.entries()) {
       const partition = round.partitions[index]!;

@@ -27,7 +27,7 @@ function response(step: GcStep, blocked: readonly number[] = []): GcResponse {
 test("gc round: each step needs one response from every member, including non-replicas", () => {
   const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
   for (const step of ["watch", "confirm", "collect"] as const) {
-    round.startStep(step);
+    if (step !== "watch") round.startStep(step);
     assert.equal(round.requestFor(A).kind, `gc-${step}`);
     const results = [A, A, B, C].map((node) => round.onResponse(node, response(step)));
     assert.deepEqual(results, [false, false, false, true]);
@@ -60,6 +60,21 @@ test("gc round: ignores a response to another step, or with another watch ID", (
   for (const node of [A, B, C]) round.onResponse(node, response("watch"));
   round.startStep("confirm");
   assert.deepEqual(round.requestFor(B), { kind: "gc-confirm", id: 1, watch: 9 });
-  round.onResponse(B, { ...response("confirm"), watch: 8 });
+  assert.ok(!round.onResponse(B, { ...response("confirm"), watch: 8 }));
   assert.deepEqual(round.waiting, [A, B, C]);
+});
+
+test("gc round: a repeated response neither completes a step again nor replaces a watch ID", () => {
+  const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
+  for (const node of [A, B, C]) round.onResponse(node, response("watch"));
+  assert.ok(!round.onResponse(B, { ...response("watch"), watch: 8 }));
+  round.startStep("confirm");
+  assert.deepEqual(round.requestFor(B), { kind: "gc-confirm", id: 1, watch: 9 });
+});
+
+test("gc round: a row that is not blocked is never collected without a confirmation", () => {
+  const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
+  for (const node of [A, B, C]) round.onResponse(node, response("watch", [0, 1, 3]));
+  assert.ok(round.needsEpochs);
+  assert.throws(() => round.startStep("collect"), /without a confirmation/);
 });

@@ -18,6 +18,7 @@
  * Every member must respond, including those that own none of the keys, because they may store
  * hints. Only a round of expired values leaves out the members that are down.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/node-id.ts";
@@ -45,6 +46,7 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
     rows: readonly Row[],
     absent: readonly NodeId[] = [],
   ) {
+    assert(kind === "expired" || absent.length === 0, "a GC round would leave out a member");
     this.absent = absent;
     this.id = id;
     this.startedAt = now;
@@ -74,7 +76,11 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
   }
 
   startStep(step: GcStep): void {
+    assert(this.#waiting.size === 0, "GC round {} has not completed its step", this.id);
+    const isUnconfirmed = step === "collect" && this.#step !== "confirm" && this.needsEpochs;
+    assert(!isUnconfirmed, "GC round {} would collect without a confirmation", this.id);
     this.#step = step;
+    // Rule G6: Any member may have a hint, even if it owns none of the keys.
     for (const { id } of this.#layout.nodes) if (!this.absent.includes(id)) this.#waiting.add(id);
   }
 
@@ -90,10 +96,12 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
 
   /** Returns whether this response completed the current step. */
   onResponse(from: NodeId, { watch, step, blocked }: GcResponse): boolean {
+    // Rule G7: A repeated response to the watch says nothing about the time since then.
     if (step !== this.#step) return false;
     if (step === "confirm" && this.#watches.get(from) !== watch) return false;
     if (!this.#waiting.delete(from)) return false;
     if (step === "watch") this.#watches.set(from, watch);
+    // Rule G6: One member with an older state of a key is enough to bring it back.
     for (const index of blocked) if (index < this.rows.length) this.#blocked.add(index);
     return this.#waiting.size === 0;
   }

@@ -38,6 +38,8 @@ export interface TombstoneGcStore extends RowReader, Pick<IndexReader, "scanDue"
   match(partition: number, key: Key, digest: RecordDigest): Collectable | undefined;
   /** Whether this node stores a delta of the key in a commit log, or a hint for other nodes. */
   hasHint(partition: number, key: Key, ignored: readonly NodeId[]): boolean;
+  /** Whether the open writes of this node keep a value of the key in memory. */
+  hasOpenValue(key: Key): boolean;
   /**
    * Removes or rewrites the row if it has that digest. `isConfirmed` means that this node confirmed
    * the row in the same round, and that it has not been written since.

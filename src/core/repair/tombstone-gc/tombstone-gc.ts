@@ -2,14 +2,29 @@
  * Tombstone garbage collection. A key's preferred coordinator leads a round that verifies that no
  * copy of the deleted value remains, and then has the tombstone removed.
  *
- * There is no grace period. A tombstone is removed only after all members have confirmed it, and
- * stays while any member is down, because a replica that returns late would resurrect the value.
+ *     watch     every member checks its row and its hints, and then watches the key   G1 to G4
+ *     wait      all members advance by two GC epochs                                  G8 to G12
+ *     confirm   every member reports whether it has blocked the key since the watch   G5, G13
+ *     collect   each replica removes its row, if that is still the tombstone          G15
+ *
+ * Each step needs every member (G6), under one layout (G14). There is no grace period, so a
+ * tombstone stays while any member is down. The rules are in docs/internals/safety-rules.md.
+ *
+ * This is safe because no copy of an older state of the key is left at the last step:
+ *
+ *  1. After the last response to the watch, the disks have only the tombstone, and no hint. Work
+ *     that starts later cannot see an older state.
+ *  2. Work that has started earlier carries a GC epoch of at most m, the highest one that a member
+ *     reports afterward. The wait lasts until every member is in m + 2, and rejects such messages.
+ *  3. A message that has arrived before that was stored as a row or a hint, which blocks the key.
+ *     A request that is still open has been renewed, which blocks the key too.
+ *
  * See `gc-epochs.ts` for work in flight, `leader.ts` and `round.ts` for the leader, and
  * `participant.ts` for the members. This file routes inputs to them.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
-import type { DeadlineWheel } from "../../base/deadlines.ts";
+import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { WorkTimer } from "../../base/work-timer.ts";
@@ -19,6 +34,7 @@ import type { NodeId } from "../../model/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
 import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
+import type { HeldKeys } from "../../quorum/env.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { GcEvent } from "./events.ts";
@@ -39,8 +55,10 @@ export interface TombstoneGcDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly wallMs: () => number;
-  /** Aborts work that started before the GC epoch `oldest`. */
+  /** Aborts the elections and recoveries that started before the GC epoch `oldest`. */
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
+  /** Moves the requests from before this GC epoch to the current one, and returns their keys. */
+  readonly renewRequests: (gcEpoch: number) => readonly HeldKeys[];
   /** Reports a member that may still have rows that the other replicas have collected. */
   readonly onCollectMissed: (now: Instant, peer: NodeId) => void;
 }
@@ -63,6 +81,8 @@ export class TombstoneGc implements Subsystem {
   readonly #timer: WorkTimer;
   /** When to retry persisting the current GC epoch, for example after the disk was full. */
   #persistGcEpochAt: Instant = NEVER;
+  /** Renews requests in the middle of a GC epoch, so that their messages have time to arrive. */
+  readonly #renewal: Deadline = new Deadline({ onDeadline: () => this.#renew(this.gcEpoch) });
   /** Messages from this node to itself. They are handled at the end of the current input. */
   readonly #loopback: GcMessage[] = [];
 
@@ -91,12 +111,9 @@ export class TombstoneGc implements Subsystem {
     });
   }
 
-  get oldestGcEpoch(): number {
-    return this.#gcEpochs.oldest;
-  }
-
   /** The GC epoch that new work carries. */
   get gcEpoch(): number {
+    // Rule G9: After a crash, this node would report a lower epoch than its messages carry.
     return this.#gcEpochs.durable;
   }
 
@@ -112,6 +129,7 @@ export class TombstoneGc implements Subsystem {
    */
   isGcEpochExpired(now: Instant, from: NodeId, gcEpoch: number): boolean {
     this.#advanceGcEpoch(now, gcEpoch);
+    // Rule G10: An older message may have a value whose tombstone is collected.
     if (gcEpoch >= this.#gcEpochs.oldest) return false;
     this.#sendGcEpoch(from);
     return true;
@@ -123,6 +141,7 @@ export class TombstoneGc implements Subsystem {
   }
 
   onLayout(now: Instant): void {
+    // Rule G14: The new layout may have members and replicas that the rounds have not asked.
     this.#participant.endAllRounds();
     this.#leader.onLayout(now);
     this.#timer.update(now);
@@ -139,6 +158,7 @@ export class TombstoneGc implements Subsystem {
    * `before` if it rejected the write. The leader would otherwise forget a tombstone that remains.
    */
   onRow(now: Instant, partition: number, key: Key, before: RowRead, row: RowRead): void {
+    // Rule G3: The write may have brought an older state, which this node can pass on.
     this.#participant.onChange(partition, key);
     this.#leader.onRow(now, partition, key, before, row);
     this.#timer.fireBy(now, this.#leader.sliceAt);
@@ -146,11 +166,13 @@ export class TombstoneGc implements Subsystem {
 
   /** Handles a delta that is stored outside the rows: in a hint, or in a commit log. */
   onHeld(partition: number, key: Key): void {
+    // Rule G3: Even a hint that is gone by the confirmation may have a copy in flight.
     this.#participant.onChange(partition, key);
   }
 
   /** Adopts the GC epoch from a peer's handshake, if it is newer. */
   onConnected(now: Instant, _peer: NodeId, { gcEpoch }: Hello): void {
+    // Rule G11: This node may have lost its epoch with its disk.
     this.#advanceGcEpoch(now, gcEpoch);
   }
 
@@ -227,6 +249,17 @@ export class TombstoneGc implements Subsystem {
     this.#participant.persistGcEpoch();
     this.#deps.effects.emit({ kind: "gc-epoch-started", gcEpoch });
     this.#deps.onGcEpoch(now, this.#gcEpochs.oldest);
+    // Rule G12: The timer below may not have fired, and a confirmation can follow at once.
+    this.#renew(this.#gcEpochs.oldest);
+    this.#deps.deadlines.set(this.#renewal, now + this.#deps.config.gcEpochMs / 2);
+  }
+
+  #renew(before: number): void {
+    // Rule G12: With its new epoch, a request can store the old records that it holds.
+    for (const { partition, keys } of this.#deps.renewRequests(before)) {
+      if (keys === undefined) this.#participant.blockPartition(partition);
+      else for (const key of keys) this.#participant.onChange(partition, key);
+    }
   }
 
   #send(to: NodeId, message: GcMessage): void {

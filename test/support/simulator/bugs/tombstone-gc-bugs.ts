@@ -200,6 +200,15 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
     },
   ],
   [
+    "gc-ignores-earlier-hints",
+    {
+      description: "only a hint that is stored during a GC round blocks its key",
+      checker: "gc-confirmations",
+      apply: () => patchMethod(Handoff.prototype, "hasHint", () => () => false),
+      provoke: (base) => isolatedReplicas(frequentDeletes(base)),
+    },
+  ],
+  [
     "gc-ignores-replicas",
     {
       description: "a tombstone is collected while a replica still holds the value",

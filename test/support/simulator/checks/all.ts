@@ -22,6 +22,7 @@ import { effectiveDeletes } from "./effective-deletes.ts";
 import { expiry } from "./expiry.ts";
 import { retryBudgets } from "./traffic/retry-budgets.ts";
 import { recordGrowth } from "./storage/record-growth.ts";
+import { gcConfirmations } from "./storage/gc-confirmations.ts";
 import { hintDurability } from "./storage/hint-durability.ts";
 import { phantomValues } from "./phantom-values.ts";
 import { requestLeaks } from "./traffic/request-leaks.ts";
@@ -63,6 +64,7 @@ export interface RunFeatures {
 
 const CLUSTER_CHECKERS = [
   convergence,
+  gcConfirmations,
   placement,
   fencing,
   storageDurability,

@@ -232,8 +232,6 @@ export function withPlannedOperations(drawn: RunOptions): RunOptions {
       ...run.simulation,
       ...(isElastic && { members: nodes, nodes: nodes + SPARE_NODES }),
       config: { ...config, requestTimeoutMs: 1_000 },
-      // A request that outlives two GC epochs is aborted, so an epoch must not be shorter than it.
-      tombstoneGc: { ...run.simulation.tombstoneGc, gcEpochMs: 1_000 },
       collections: {},
       network: { ...RELIABLE_NETWORK, inOrder: true },
       connections: {},
