@@ -30,6 +30,8 @@ export interface BucketRef {
   readonly scope: CallScope;
   /** Set for a handle that states the bucket's kind. Its requests wait for the check of that. */
   readonly declaration?: Declaration | undefined;
+  /** See `Call.goesAlone`. */
+  readonly goesAlone?: boolean;
 }
 
 export interface KeyRef extends BucketRef {
@@ -85,6 +87,7 @@ export function startCall<T>(
   const { scope } = ref;
   const call = new Call(scope, request, options, caller);
   call.kindCheck = ref.declaration;
+  call.goesAlone = ref.goesAlone === true;
   if (hasWaited) return call.start(true);
   const { key, operation } = request;
   const held = heldFor(scope, key, operation !== "batch" && operation !== "range");

@@ -13,7 +13,6 @@ import {
   batchKeysOf,
   decodeConflict,
   type TurnRequest,
-  writtenItemsOf,
 } from "../../core/protocol/atomic-batch.ts";
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import { checkOptions, invalidOption, type ReadWriteOptions } from "../request/call-options.ts";
@@ -119,14 +118,13 @@ async function sendInTurn(
   batch: AtomicBatch,
   turn: TurnRequest,
 ): Promise<Conflict | undefined> {
-  const written = writtenItemsOf(batch)[0]?.key;
-  const key = written ?? batchKeysOf(batch)[0];
+  const [key] = batchKeysOf(batch);
   if (key === undefined) return undefined;
   const clock = clockOf(bucket.scope);
   const sentAt = clock.now();
   const send = (): Promise<Conflict | "waiting" | undefined> =>
     sendAtomicBatch(
-      attempt.refOf(batchKeysOf(batch)[0]!),
+      attempt.refOf(key),
       { ...batch, turn: { ...turn, waitedMs: Math.floor(clock.now() - sentAt) } },
       budget.withRemaining(options),
       () => undefined,
@@ -134,9 +132,11 @@ async function sendInTurn(
     );
   // In a long queue, only the store's oldest batch keeps asking. An update has locked `key` itself.
   const lock = `turn of ${key}`;
-  const isBehind =
-    written !== undefined && !turn.isRerun && turn.turnMs > 0 && queue.isLocked(lock);
+  const isQueued = batch.items.length > 0;
+  const isBehind = isQueued && !turn.isRerun && turn.turnMs > 0 && queue.isLocked(lock);
   let answer = isBehind ? ("waiting" as const) : await send();
+  // Transactions that only read share their turns, so each of them keeps asking.
+  if (!isQueued) while (answer === "waiting") answer = await send();
   if (answer !== "waiting") return answer;
   await queue.acquire(lock, options.signal, budget.deadlineAt);
   try {

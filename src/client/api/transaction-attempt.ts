@@ -317,7 +317,8 @@ export class TransactionAttempt {
   }
 
   async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
-    const ref = { ...this.refOf(key), key };
+    // A run could contain a write of this store that waits for the turn of this very transaction.
+    const ref = { ...this.refOf(key), key, goesAlone: this.#known !== undefined };
     const found = readLocally(ref, options);
     if (found) return { values: [found.value], version: found.version };
     const done = await sendRequest(ref, { operation: "get" }, options, (outcome) => outcome);

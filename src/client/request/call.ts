@@ -90,6 +90,8 @@ export interface KindCheck {
 
 export class Call<T> implements QueuedCall, RunMember {
   kindCheck: KindCheck | undefined = undefined;
+  /** Set if the call must neither join a run nor wait for one. */
+  goesAlone = false;
   readonly #scope: CallScope;
   #request: ClientRequest;
   readonly #caller: ResultHandler<T>;
@@ -150,7 +152,7 @@ export class Call<T> implements QueuedCall, RunMember {
     const { runs } = this.#scope;
     if (runs === undefined) return this.sendAlone();
     const hasLimit = this.#signal !== undefined || this.#retriesMax !== undefined;
-    runs.add(this, hasLimit || this.kindCheck?.isVerified === false);
+    runs.add(this, hasLimit || this.goesAlone || this.kindCheck?.isVerified === false);
   }
 
   get request(): ClientRequest {

@@ -169,10 +169,11 @@ export class LaterCommands {
   }
 
   #mayRun(command: ClientRequest): boolean {
-    const { env } = this.#write;
+    const { env, admitted } = this.#write;
     const { operation, key } = command;
     if (operation !== "put" && operation !== "delete") env.sizeLimits.onUse(this.#now, key);
     if (isReadOnly(operation)) return true;
+    if (env.turns.find(this.#now, admitted, key) !== undefined) return false;
     return env.sizeLimits.of(key)?.mustWait(command) !== true && !env.checkSpace?.(command);
   }
 

@@ -27,7 +27,7 @@ import type { Key } from "../model/keys/key.ts";
 import { entryBytesMax } from "../plans/draft.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
-import { STILL_WAITING } from "../plans/turns.ts";
+import { STILL_WAITING, transactionOf } from "../plans/turns.ts";
 import type { CallReply } from "../protocol/call-id.ts";
 import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
 import { type ClientRequest, NO_COMMANDS } from "../protocol/requests.ts";
@@ -281,7 +281,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #runPlan(now: Instant, term: Term, reads: Reads): void {
     const { plan } = this;
     const expired = this.expiredKeys(reads.keys, reads.runAtMs);
-    const writes = expired.length > 0 || plan.writes(this).length > 0;
+    const written = plan.writes(this);
+    if (this.keys.awaitTurns(now, written)) return;
+    const writes = expired.length > 0 || written.length > 0;
     // Rule L18: The commit would follow the pending changes of a range without having seen them.
     if (this.#mustWait(term, reads, writes)) return;
     const removal = expired.length > 0 ? removalOf(now, this, expired) : [];
@@ -303,10 +305,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     });
   }
 
-  /** A plain range need not wait, because it comes before the pending changes. */
+  /**
+   * A plain range need not wait, because it comes before the pending changes. The check of a
+   * transaction waits, or those changes could reach the rows during its next turn (`turns.ts`).
+   */
   #mustWait(term: Term, { keys, ranges = [] }: Reads, writes: boolean): boolean {
+    const isTransaction = transactionOf(this.admitted) !== undefined;
     // Rule L43: The rows must not show a part of a large entry, even to a plain range.
-    const isPlain = keys.length === 0 && !term.isMerging;
+    const isPlain = keys.length === 0 && !isTransaction && !term.isMerging;
     if (!writes && (isPlain || ranges.length === 0)) return false;
     const prefixes = ranges.map(({ key }) => key);
     const mustWait = term.awaitRanges(prefixes, this.#resume);

@@ -45,6 +45,7 @@ export function tryDirectPut(now: Instant, put: DirectPut): boolean {
   const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
   if (term?.acceptsDirect(now) !== true || !mayBeDirect(request.call)) return false;
   if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
+  if (env.turns.find(now, admitted, rowId.key) !== undefined) return false;
   const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
     if (put.hasResponded) return;
     put.finish(
@@ -126,6 +127,7 @@ export function plainPut(
   const rowId = { partition: admitted.rowId.partition, key };
   // An open write of the key may hold it, or may have arrived earlier.
   if (env.openKeys.has(key) || env.pending.hasChunks(key)) return undefined;
+  if (env.turns.find(now, admitted, key) !== undefined) return undefined;
   if (env.layout().catalogue.uniqueIndexesOf(key) !== undefined) return undefined;
   const wallMs = writeTimeOf(env, admitted);
   const last = env.pending.changesOf(key).at(-1);

@@ -6,7 +6,7 @@
  *                                       └─▶ CONFLICT, with the versions and values that it found
  *
  * The checks and the local commit happen in one step, so the batches of one coordinator are serial
- * without a lock. The batches of transactions also take turns (`turns.ts`), so that none starves.
+ * without a lock. A transaction gets a turn after a conflict (`turns.ts`), so that none starves.
  *
  * Mutations run on views of their keys. A put or delete replaces the same versions as it would
  * alone (`value-plan.ts`), except that a put without a context replaces all values of a key that

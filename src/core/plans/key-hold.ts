@@ -5,14 +5,45 @@
  *
  * A plan holds keys only while it computes, and never while it waits for a key. The keys keep
  * their reference to an inactive hold, so it ends and resumes at the same cost for any number.
+ * The turn of a client transaction has a hold too (`turns.ts`).
  */
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 
-/** How long a program holds the keys that its caller may not write. */
-const READ_HOLD_MS = 200;
+/** The longest wait of a write for turns, or for a program whose caller may not write its key. */
+export const BRIEF_HOLD_MS = 500;
+/** After writes have waited for readers, they are undisturbed for this multiple of that time. */
+const FREE_RATIO = 2;
 
 type Callback = (now: Instant) => void;
+
+/**
+ * Limits the time for which the writes of a partition wait for readers to a third. No reader starts
+ * a hold while a write waits for one, so overlapping holds cannot prolong that wait either.
+ */
+export class ReadBudget {
+  #awaitedHolds = 0;
+  #countedUntil: Instant = 0;
+  #freeAt: Instant = -Infinity;
+
+  /** Returns the earliest time for a new hold. It can still grow while it is in the future. */
+  freeAt(now: Instant): Instant {
+    this.count(now, 0);
+    return this.#awaitedHolds > 0 ? Math.max(this.#freeAt, now + 1) : this.#freeAt;
+  }
+
+  /** Changes the number of holds for which writes wait. */
+  count(now: Instant, change: number): void {
+    const since = this.#countedUntil;
+    if (this.#awaitedHolds > 0) {
+      const freeAt = Math.max(this.#freeAt, since) + (1 + FREE_RATIO) * (now - since);
+      // Only a pause of this node makes a wait longer than a hold.
+      this.#freeAt = Math.min(freeAt, now + FREE_RATIO * BRIEF_HOLD_MS);
+    }
+    this.#countedUntil = now;
+    this.#awaitedHolds += change;
+  }
+}
 
 export class KeyHold {
   /** The position of the plan's write among the open writes of its coordinator. */
@@ -24,9 +55,12 @@ export class KeyHold {
    */
   isOfRunningProgram = false;
   readonly #waiters: Callback[] = [];
+  readonly #budget: ReadBudget | undefined;
 
-  constructor(arrival: number) {
+  /** The hold of a reader has a `budget`. */
+  constructor(arrival: number, budget?: ReadBudget) {
     this.arrival = arrival;
+    this.#budget = budget;
   }
 
   activate(isOfRunningProgram: boolean): void {
@@ -40,12 +74,13 @@ export class KeyHold {
   }
 
   /** Calls `resume` at the release, in the order of these calls. */
-  enqueue(resume: Callback): void {
-    this.#waiters.push(resume);
+  enqueue(now: Instant, resume: Callback): void {
+    if (this.#waiters.push(resume) === 1) this.#budget?.count(now, 1);
   }
 
   release(now: Instant): void {
     this.isActive = false;
+    if (this.#waiters.length > 0) this.#budget?.count(now, -1);
     for (const resume of this.#waiters.splice(0)) resume(now);
   }
 }
@@ -59,12 +94,15 @@ export class PlanHolds {
   readonly #readHoldEnd: Deadline = new Deadline({
     onDeadline: (at) => this.#readHold.release(at),
   });
+  readonly #budget: ReadBudget;
+  #needsReadHold = false;
   #isRenewed = false;
 
-  constructor(deadlines: DeadlineWheel, arrival: number) {
+  constructor(deadlines: DeadlineWheel, arrival: number, budget: ReadBudget) {
     this.#deadlines = deadlines;
+    this.#budget = budget;
     this.#hold = new KeyHold(arrival);
-    this.#readHold = new KeyHold(arrival);
+    this.#readHold = new KeyHold(arrival, budget);
   }
 
   /** Makes the other writes of the plan's keys wait until its next step. */
@@ -74,11 +112,17 @@ export class PlanHolds {
     return this.#hold;
   }
 
+  /** Returns the earliest time at which a program gets all holds that its runs have needed. */
+  nextRunAt(now: Instant): Instant {
+    return this.#needsReadHold ? this.#budget.freeAt(now) : now;
+  }
+
   /** Starts the holds for a run of a program. They still have the keys of its earlier runs. */
   startRun(now: Instant): void {
     this.renew(true);
+    if (this.#budget.freeAt(now) > now) return;
     this.#readHold.activate(true);
-    this.#deadlines.set(this.#readHoldEnd, now + READ_HOLD_MS);
+    this.#deadlines.set(this.#readHoldEnd, now + BRIEF_HOLD_MS);
   }
 
   /**
@@ -86,6 +130,7 @@ export class PlanHolds {
    * write those keys, or a client that may only read them could keep their writers waiting.
    */
   holdFor(mayWrite: boolean): KeyHold {
+    this.#needsReadHold ||= !mayWrite;
     return mayWrite ? this.#hold : this.#readHold;
   }
 

@@ -139,7 +139,12 @@ export class PreparedKeys implements PrepareState {
   }
 
   get holds(): PlanHolds {
-    return (this.#holds ??= new PlanHolds(this.env.deadlines, this.#arrival));
+    const { deadlines, turns } = this.env;
+    return (this.#holds ??= new PlanHolds(
+      deadlines,
+      this.#arrival,
+      turns.of(this.admitted).budget,
+    ));
   }
 
   /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
@@ -152,7 +157,7 @@ export class PreparedKeys implements PrepareState {
       const unread = this.#unreadOf(now, needed);
       const isRead = unread.length === 0;
       this.#reads.start(now, unread);
-      if (isRead) return needed.keys.every((key) => this.#isFree(key) && this.#hasIndex(now, key));
+      if (isRead) return needed.keys.every((key) => this.#isReady(now, key));
       if (this.isClosed || this.isReading) return false;
     }
   }
@@ -174,6 +179,13 @@ export class PreparedKeys implements PrepareState {
   /** Whether the plan of another write makes the writes of the key wait. */
   isHeld(key: Key): boolean {
     return this.#holdOf(key) !== undefined;
+  }
+
+  /** Returns true, and calls `onReady` later, if a write of the keys must wait for a turn. */
+  awaitTurns(now: Instant, writes: readonly Key[]): boolean {
+    const hold = this.env.turns.holdOf(now, this.admitted, writes);
+    hold?.enqueue(now, this.#waitFor("hold"));
+    return hold !== undefined;
   }
 
   /** Returns the state of a key, which is open from now until `close`. */
@@ -351,10 +363,10 @@ export class PreparedKeys implements PrepareState {
     return this.env.openKeys.rangeHoldOf(key, this.#arrival);
   }
 
-  #isFree(key: Key): boolean {
+  #isReady(now: Instant, key: Key): boolean {
     const hold = isReadOnly(this.admitted.request.operation) ? undefined : this.#holdOf(key);
-    if (hold === undefined) return true;
-    hold.enqueue(this.#waitFor("hold"));
+    if (hold === undefined) return this.#hasIndex(now, key);
+    hold.enqueue(now, this.#waitFor("hold"));
     return false;
   }
 

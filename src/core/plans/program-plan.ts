@@ -14,6 +14,7 @@
  * docs/internals/decisions.md#transactions-and-scripts.
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { advance, complete, type Steps } from "../base/steps.ts";
 import { CommandRun, type CommandSettings } from "../commands/command-run.ts";
@@ -133,6 +134,11 @@ export class ProgramPlan implements Plan {
       const start = (): Steps<Commit | Outcome | "again"> => this.#checkAndFinish(run, run.end!);
       const result = write.keys.inSteps(now, start, this.#version);
       if (result !== "again") return result;
+    }
+    const nextRunAt = write.keys.holds.nextRunAt(now);
+    if (nextRunAt > now) {
+      write.env.deadlines.set(new Deadline({ onDeadline: (at) => write.proceed(at) }), nextRunAt);
+      return undefined;
     }
     this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
     run?.listings?.close();

@@ -1,12 +1,17 @@
 /**
- * Lets the client transactions that conflict take turns on their coordinator.
+ * Gives a client transaction that has had a conflict a turn on its coordinator. Until its next
+ * batch arrives, all writes of the keys and ranges that it has read wait (`key-hold.ts`).
  *
- *     batch ──▶ wait in the queues of its keys ──first──▶ checks hold ──▶ commit
- *                 └─ too long ─▶ CONFLICT without           └─ no ─▶ CONFLICT, and it stays first
- *                                a failed check                      until its next batch arrives
+ *     batch ──▶ checks hold ──▶ commit
+ *                 └─ no ─▶ wait for a turn ──▶ CONFLICT, and the turn begins
+ *                            └─ too long ────▶ CONFLICT without a failed check
  *
- * A turn only delays the batches of other transactions. The checks alone decide whether a batch may
- * commit, so a turn can expire or be lost at any time.
+ * Transactions that write get their turns one after the other, in the queues of their keys. Those
+ * that only read share theirs, and wait only for the `ReadBudget` of their partition. They are in
+ * no queue, so their number does not matter to a write.
+ *
+ * A turn only delays writes. The checks alone decide whether a batch may commit, so a turn can
+ * expire or be lost at any time. It ends early once a write has waited long enough.
  */
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -18,7 +23,12 @@ import {
   type TurnRequest,
 } from "../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
+import type { AdmittedRequest } from "../quorum/operation.ts";
+import { BRIEF_HOLD_MS, KeyHold, ReadBudget } from "./key-hold.ts";
 import { PlanQueues, QueuedPlan } from "./plan-queues.ts";
+
+/** Each write searches the turns of its partition, so further readers wait for one to end. */
+const PARTITION_TURNS_MAX = 256;
 
 interface TurnEnv {
   readonly turns: Turns;
@@ -27,8 +37,14 @@ interface TurnEnv {
 
 /** The part of `PlannedWrite` that a wait needs. */
 interface WaitingWrite {
+  readonly admitted: AdmittedRequest;
   readonly keys: { readonly deadlineAt: Instant };
   proceed(now: Instant): void;
+}
+
+interface PartitionTurns {
+  readonly turns: Set<GrantedTurn>;
+  readonly budget: ReadBudget;
 }
 
 export const STILL_WAITING: Failed = failed(
@@ -43,6 +59,41 @@ export class Turns {
   readonly granted: Map<number, GrantedTurn> = new Map();
   /** The keys of the queues that stand for ranges. */
   readonly prefixes: Set<Key> = new Set();
+  readonly #partitions: Map<number, PartitionTurns> = new Map();
+
+  of({ rowId: { partition } }: AdmittedRequest): PartitionTurns {
+    let found = this.#partitions.get(partition);
+    if (found === undefined) {
+      this.#partitions.set(partition, (found = { turns: new Set(), budget: new ReadBudget() }));
+    }
+    return found;
+  }
+
+  /** Returns a turn for which the request must wait before it writes the key. */
+  find(now: Instant, admitted: AdmittedRequest, key: Key): GrantedTurn | undefined {
+    if (this.granted.size === 0 || now >= waitLimitOf(admitted)) return undefined;
+    const id = transactionOf(admitted);
+    for (const turn of this.of(admitted).turns) {
+      // A transaction waits for the other writing ones in its queues.
+      if (id !== undefined && (turn.id === id || !turn.isShared)) continue;
+      if (turn.covers(key)) return turn;
+    }
+    return undefined;
+  }
+
+  /** Returns the hold for which a write of these keys must wait, and limits its length. */
+  holdOf(now: Instant, admitted: AdmittedRequest, writes: readonly Key[]): KeyHold | undefined {
+    for (const key of writes) {
+      const turn = this.find(now, admitted, key);
+      if (turn === undefined) continue;
+      turn.endBy(waitLimitOf(admitted));
+      // Two readers that have both gone on to write must not wait for each other.
+      const own = this.granted.get(transactionOf(admitted) ?? -1);
+      if (own?.isShared === true) own.endBy(now);
+      return turn.hold;
+    }
+    return undefined;
+  }
 
   /** Returns the keys and prefixes of the existing queues that a write of these keys affects. */
   queuesOf(writes: readonly Key[]): Key[] {
@@ -95,30 +146,34 @@ export class TurnWait implements DeadlineTarget {
     const affected = turns.queuesOf(writes);
     if (!hasConflict && affected.length === 0) return "go";
 
-    this.#previous?.expireAt(now);
+    this.#previous?.endBy(now);
     const place = (this.#place ??= new QueuedPlan(now - waitedMs, (at) => write.proceed(at)));
+    const isShared = writes.length === 0;
     for (const key of [...affected, ...writes]) turns.queues.join(place, key);
-    for (const check of conflicted) {
+    for (const check of isShared ? [] : conflicted) {
       const prefixes = prefixesOf(check);
       for (const key of prefixes ?? [check.key]) turns.queues.join(place, key);
       for (const prefix of prefixes ?? []) turns.prefixes.add(prefix);
     }
-    if (place.blockers > 0) {
+    const partition = turns.of(write.admitted);
+    const isFull = partition.turns.size >= PARTITION_TURNS_MAX;
+    const startsAt = !isShared ? now : isFull ? Infinity : partition.budget.freeAt(now);
+    if (place.blockers > 0 || startsAt > now) {
       const waitMs = Math.min(TURN_WAIT_MS_MAX, Math.max(0, write.keys.deadlineAt - now) / 2);
       this.#waitsUntil = Math.min(this.#waitsUntil, now + waitMs);
-      deadlines.set(this.#deadline, this.#waitsUntil);
+      deadlines.set(this.#deadline, Math.min(this.#waitsUntil, isShared ? startsAt : Infinity));
       place.isWaiting = true;
       return undefined;
     }
     if (hasConflict) {
       this.#place = undefined;
-      new GrantedTurn(this.#env, id, place).expireAt(now + Math.min(turnMs, TURN_MS_MAX));
+      const turn = new GrantedTurn(this.#env, partition, id, place, conflicted);
+      turn.endBy(now + Math.min(turnMs, isShared ? BRIEF_HOLD_MS : TURN_MS_MAX));
     }
     return "go";
   }
 
   onDeadline(now: Instant): void {
-    this.#waitsUntil = now;
     if (this.#place?.isWaiting !== true) return;
     this.#place.isWaiting = false;
     this.#place.resume(now);
@@ -134,24 +189,48 @@ export class TurnWait implements DeadlineTarget {
   }
 }
 
-/** Keeps a transaction first in its queues between two of its batches. */
+/** Holds what a transaction has read, and keeps it first in its queues, between two batches. */
 class GrantedTurn implements DeadlineTarget {
+  readonly id: number;
+  /** Whether the transaction has only read. */
+  readonly isShared: boolean;
+  readonly hold: KeyHold;
   readonly #env: TurnEnv;
-  readonly #id: number;
+  readonly #partition: PartitionTurns;
   readonly #place: QueuedPlan;
+  readonly #keys: ReadonlySet<Key>;
+  readonly #prefixes: readonly Key[];
   readonly #deadline: Deadline = new Deadline(this);
-  #hasEnded = false;
+  #endsAt: Instant = Infinity;
 
-  constructor(env: TurnEnv, id: number, place: QueuedPlan) {
+  constructor(
+    env: TurnEnv,
+    partition: PartitionTurns,
+    id: number,
+    place: QueuedPlan,
+    checks: readonly AtomicCheck[],
+  ) {
+    this.id = id;
+    this.isShared = place.keys.size === 0;
+    this.hold = new KeyHold(-Infinity, this.isShared ? partition.budget : undefined);
     this.#env = env;
-    this.#id = id;
+    this.#partition = partition;
     this.#place = place;
+    this.#keys = new Set(checks.map(({ key }) => key));
+    this.#prefixes = [...new Set(checks.flatMap((check) => prefixesOf(check) ?? []))];
     place.arrival = -Infinity;
+    this.hold.activate(false);
+    partition.turns.add(this);
     env.turns.granted.set(id, this);
   }
 
-  expireAt(at: Instant): void {
-    if (!this.#hasEnded) this.#env.deadlines.set(this.#deadline, at);
+  covers(key: Key): boolean {
+    return this.#keys.has(key) || this.#prefixes.some((prefix) => key.startsWith(prefix));
+  }
+
+  endBy(at: Instant): void {
+    if (!this.hold.isActive || at >= this.#endsAt) return;
+    this.#env.deadlines.set(this.#deadline, (this.#endsAt = at));
   }
 
   onDeadline(now: Instant): void {
@@ -159,13 +238,24 @@ class GrantedTurn implements DeadlineTarget {
   }
 
   end(now: Instant): void {
-    if (this.#hasEnded) return;
-    this.#hasEnded = true;
+    if (!this.#partition.turns.delete(this)) return;
     const { turns, deadlines } = this.#env;
     deadlines.cancel(this.#deadline);
-    if (turns.granted.get(this.#id) === this) turns.granted.delete(this.#id);
+    if (turns.granted.get(this.id) === this) turns.granted.delete(this.id);
+    // The waiting writes run before the next turn begins.
+    this.hold.release(now);
     turns.leave(now, this.#place);
   }
+}
+
+/** Returns the time after which a write waits for no turn. Its commit needs the rest. */
+function waitLimitOf({ runsAt, deadlineAt }: AdmittedRequest): Instant {
+  return runsAt + Math.min(BRIEF_HOLD_MS, (deadlineAt - runsAt) / 2);
+}
+
+/** Returns the ID of the client transaction whose batch this is. */
+export function transactionOf({ request }: AdmittedRequest): number | undefined {
+  return request.operation === "batch" ? request.body.turn?.id : undefined;
 }
 
 /** Returns the prefixes of the keys whose writes can fail a check, unless it checks one key. */

@@ -26,7 +26,7 @@ import { readBytes } from "../codec/field-codec.ts";
 /** The limit on the items of a batch, and separately on its checks. */
 export const ATOMIC_ITEMS_MAX = 1_000;
 
-/** The longest time for which one run of a transaction can delay the others. */
+/** The longest time for which one run of a transaction can delay other transactions. */
 export const TURN_MS_MAX = 1_000;
 /** How long a batch waits for its turn. More would leave many batches of a dead client queued. */
 export const TURN_WAIT_MS_MAX = 100;
@@ -37,7 +37,7 @@ export interface AtomicBatch {
   readonly items: readonly AtomicItem[];
   /** If set, nothing is written. The result answers this query as if the items had been. */
   readonly preview?: { readonly key: Key; readonly query: CommandCall } | undefined;
-  /** If set, the batch takes turns with others that have one. A preview has none. */
+  /** If set, a conflict earns the batch's transaction a turn. A preview has none. */
   readonly turn?: TurnRequest | undefined;
 }
 
@@ -48,7 +48,7 @@ export interface TurnRequest {
   readonly isRerun: boolean;
   /** The time since the client first sent this batch, which decides its place in the queues. */
   readonly waitedMs: number;
-  /** How long the others should wait for the transaction's next batch, if a check fails. */
+  /** How long other writes should wait for the transaction's next batch, if a check fails. */
   readonly turnMs: number;
 }
 

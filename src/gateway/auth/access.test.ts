@@ -5,9 +5,6 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
-import { keyOf } from "../../core/model/keys/key.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { checkBulkPermission } from "../../server/admin/bulk-permissions.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.fixture.ts";
@@ -48,21 +45,6 @@ test("tokens: the grant of a consumer cannot change what the status says of a ba
     return checkBulkPermission(access, { kind: "journal-request", ...query, ...report })?.code;
   });
   assert.deepEqual(codes, [undefined, "FORBIDDEN"]);
-});
-
-test("tokens: a batch of checks takes a turn only if its token may write", (t) => {
-  const path = join(temporaryDirectory(t), "tokens");
-  const token = tokenOf("shop", generateToken("shop"), ["read *", "write carts/*"]);
-  writeTokens(path, [token]);
-  const access = new TokenAccess(new TokenFile(path, () => {}), token, { client: LOCAL_CLIENT });
-  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 1_000 };
-  const turns = [keyOf("carts", "k"), keyOf("prices", "k")].map((key) => {
-    const body = { checks: [{ key, version: ABSENT_VERSION }], items: [], turn };
-    const request = access.withPermittedTurn(clientRequest({ operation: "batch", key, body }));
-    assert.ok(request.operation === "batch");
-    return request.body.turn;
-  });
-  assert.deepEqual(turns, [turn, undefined]);
 });
 
 test("tokens: a token allows only its grants, until it is revoked", async (t) => {

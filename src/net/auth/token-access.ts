@@ -93,14 +93,6 @@ export class TokenAccess {
     return this.#acquire(token, count, request.call?.isResent === true ? 1 : count);
   }
 
-  /** A turn delays the writes of others, so the batch of a token that only reads takes none. */
-  withPermittedTurn(request: ClientRequest): ClientRequest {
-    if (request.operation !== "batch" || this.allows("write", request.key)) return request;
-    const batch = request.body;
-    if (batch.turn === undefined || batch.items.length > 0) return request;
-    return { ...request, body: { ...batch, turn: undefined } };
-  }
-
   /** Whether the token has a permission. Unlike a check, this only asks and is not recorded. */
   allows(permission: Permission, prefix = ""): boolean {
     return allows(this.grants, permission, prefix);

@@ -447,8 +447,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
         ? NO_TRANSACTIONS
         : this.frames.access?.checkRequest(request);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
-    const permitted = this.frames.access?.withPermittedTurn(request) ?? request;
-    this.#delegate.handleRequest(permitted, this, request.id);
+    this.#delegate.handleRequest(request, this, request.id);
     this.#pauseWhenFull();
   }
 

@@ -153,16 +153,39 @@ test("long programs: one commits while the keys that it reads expire one after t
   assert.equal(runs(), 2);
 });
 
-test("long programs: a write waits for no listing of a caller that may only read", () => {
+test("long programs: a write waits half a second for a caller that may only read", () => {
   const { sim, send, start, get, put, listing } = started("linearizable", 3);
   const script = start([listing("job", "joc"), ...times(2 * LONG, () => get("cold"))]);
   sim.runFor(50);
   const write = send(put("job"));
-  sim.runFor(100);
+  sim.runFor(400);
   assert.equal(write.isDone, false);
   sim.runFor(100);
   assert.deepEqual([write.outcome?.kind, script.isDone], ["stored", false]);
 });
+
+for (const bucket of ["linearizable", "strict"] as const) {
+  test(`long programs, ${bucket}: those that may only read leave half of the writes`, (t) => {
+    const { sim, send, start, get, put } = started(bucket, 3);
+    const script = times(LONG * 0.6, () => get("hot"));
+    let [write, read] = [send(put("hot")), undefined as ReturnType<typeof start> | undefined];
+    const writesIn = (ms: number, scripts?: unknown[]): number => {
+      let count = 0;
+      for (const end = sim.now + ms; sim.now < end; sim.runFor(10)) {
+        if (write.outcome?.kind === "stored") [write, count] = [send(put("hot")), count + 1];
+        if (scripts === undefined || read?.isDone === false) continue;
+        if (read !== undefined) scripts.push(read.outcome?.kind);
+        read = start(script);
+      }
+      return count;
+    };
+    const [alone, runs, scripts] = [writesIn(500), countRuns(t), [] as unknown[]];
+    const beside = writesIn(3_000, scripts) / 6;
+    assert.deepEqual(scripts.slice(0, 2), ["result", "result"]);
+    assert.ok(runs() <= 3 * (scripts.length + 1), `${runs()} runs`);
+    assert.ok(beside >= alone / 2, `${beside} writes instead of ${alone}`);
+  });
+}
 
 test("long programs: one runs again if its listing gains a key while it computes its commit", (t) => {
   const { sim, second, send, run, put, listing } = started("strict", 3, SMALL_SLICES);
