@@ -1,11 +1,13 @@
 /** The rules of tombstone GC in which the rows, hints and messages of a node take part. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { nodeId } from "#src/core/model/node-id.ts";
 import { canExpireWithout } from "#src/core/node/row-stores.ts";
 import { hint, readRepair, write } from "#src/core/protocol/messages.ts";
 import { COLLECTION_MS, GcNodes, type Hold } from "../../support/scenarios/gc-nodes.ts";
+import { mutation, puts, QUERY } from "../../support/scenarios/large-collection.ts";
 import { bytesOf, KEY, SmallCluster } from "../../support/scenarios/small-cluster.ts";
 
 const PUT = { operation: "put", value: bytesOf("v") } as const;
@@ -122,6 +124,35 @@ test("rule G10: the write, hint and read repair of a request carry the epoch in 
   });
   assert.deepEqual(new Set(stamps), new Set(["write 0", "hint 0", "read-repair 0"]));
 });
+
+for (const [kind, stale] of [
+  ["collection-push", "c"],
+  ["collection-rows", "a"],
+] as const) {
+  test(`rule G10: a ${kind} message of an expired epoch changes no row of a large collection`, () => {
+    for (const gcEpoch of [1, 2]) {
+      const nodes = new GcNodes("gc", { others: 0, config: {} });
+      const { cluster } = nodes;
+      const others = ["a", "b", "c"].filter((name) => name !== stale);
+      nodes.do("a", mutation(puts(0, 600)));
+      for (const other of others) cluster.disconnect(stale, other);
+      nodes.do(others[0]!, mutation(puts(600, 610)));
+      for (const other of others) cluster.connect(stale, other);
+      const late = nodes.hold(({ message }) => {
+        return message.kind === "collection" && message.payload.kind === kind;
+      });
+      cluster.submit("a", { ...QUERY, r: "all" });
+      assert.ok(nodes.runUntil(() => late.held.length > 0, 100));
+      const { layout, deps } = cluster.at(stale).node.subsystems;
+      const rows = (): unknown => deps.rows.scan(layout.partitioner.of(KEY), undefined, 1_000);
+      const before = rows();
+      const payload = { kind: "gc-epoch-notice", gcEpoch } as const;
+      cluster.receive("b", stale, { kind: "tombstone-gc", payload });
+      for (const { from, to, message } of late.held) cluster.receive(from, to, message);
+      assert.equal(isDeepStrictEqual(rows(), before), gcEpoch === 2);
+    }
+  });
+}
 
 test("rule G15: a late request to collect removes neither a newer value nor a newer tombstone", () => {
   for (const isDeleted of [false, true]) {

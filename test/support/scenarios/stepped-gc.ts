@@ -116,7 +116,7 @@ export class GcMember {
         emit: () => {},
       },
       layout: () => this.layout,
-      isUp: (peer) => !this.down.includes(peer),
+      isUp: (peer) => peer !== this.name && !this.down.includes(peer),
       wallMs: () => cluster.now,
       onGcEpoch: (_, oldest) => this.aborts.push(oldest),
       renewRequests: (before) => {
