@@ -63,4 +63,12 @@ export const TARGETS: readonly Target[] = [
     ],
     tests: ["src/core/cluster/register/", "test/quick/consensus/layout-"],
   },
+  {
+    sources: [
+      "src/core/dynamo/handoff/delivery.ts",
+      "src/core/dynamo/handoff/handoff.ts",
+      "src/core/dynamo/handoff/hint-",
+    ],
+    tests: ["src/core/dynamo/handoff/", "test/quick/rules/hints-"],
+  },
 ];

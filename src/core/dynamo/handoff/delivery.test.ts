@@ -39,15 +39,22 @@ test("hint delivery: waits for the delay after a reconnect, delivers, and then s
 test("hint delivery: the window restricts large records, but does not block them", () => {
   const fixture = HandoffFixture.ready();
   const large = recordOf(1, 1024 * 1024);
-  for (let i = 0; i < 20; i++) fixture.store(`k${i}`, "a", large);
+  for (let i = 0; i < 33; i++) fixture.store(`k${i}`, "a", large);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
   assert.equal(fixture.sent.length, 1);
-  assert.equal(fixture.serve(1_000).length, 20);
+  assert.equal(fixture.serve(1_000).length, 33);
   const huge = recordOf(1, 8 * 1024 * 1024);
   fixture.disconnect("a");
   fixture.store("huge", "a", huge);
+  // Neither these attempts nor the delivered records may use up the limit on open records.
+  for (let attempt = 0; attempt < 4; attempt++) {
+    fixture.connect("a");
+    fixture.pass(300);
+    fixture.disconnect("a");
+  }
+  fixture.take();
   fixture.connect("a");
   assert.equal(fixture.serve(1_000).length, 1, "a record larger than the window is sent too");
 });
@@ -124,6 +131,8 @@ test("hint delivery: the count of a lost hint is reset, even after a slow remova
   const key = keyOf("b", "k0");
   const partition = HINT_PARTITIONS + fixture.layout.partitioner.of(key);
   fixture.engine.write([{ partition, key, row: undefined }], 0);
+  fixture.deliver();
+  fixture.pass(100);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(100);
@@ -135,7 +144,7 @@ test("hint delivery: the count of a lost hint is reset, even after a slow remova
   assert.equal(fixture.handoff.hintCount, 0);
 });
 
-test("hint delivery: a hint that changed while in flight is sent again", () => {
+test("rule H5: a hint that changed while in flight is sent again", () => {
   const fixture = withHints(1);
   fixture.connect("a");
   fixture.deliver();
@@ -152,7 +161,7 @@ test("hint delivery: a hint that changed while in flight is sent again", () => {
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hint delivery: hints stored behind the scan are delivered by another pass", () => {
+test("rule H11: hints stored behind the scan are delivered by another pass", () => {
   const fixture = withHints(1);
   fixture.connect("a");
   fixture.deliver();
@@ -191,7 +200,7 @@ test("hint delivery: backs off if the disk is too full to remove a delivered hin
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
 
-test("hint delivery: if the target is no longer a replica, a majority of the new replicas suffices", () => {
+test("rule H6: if the target is no longer a replica, a majority of the new replicas suffices", () => {
   const fixture = withHints(1);
   fixture.follow(["b", "c", "d"], ["a", "b", "c", "d"]);
   for (const name of ["a", "b", "c", "d"]) fixture.connect(name);
@@ -296,8 +305,10 @@ for (const cause of ["dropped", "expired"]) {
     assert.equal(lagMs(), 0);
     fixture.disconnect("a");
     fixture.store("k", "a", RECORD);
+    fixture.missed.length = 0;
     if (cause === "dropped") fixture.drop("a");
     fixture.serve(3_000);
+    assert.equal(fixture.missed.length, cause === "dropped" ? 2 : 1, "a drop starts and ends");
     fixture.connect("a");
     assert.deepEqual([fixture.count("a")[0], lagMs()], [0, 3_000]);
     fixture.repairedAt = fixture.now;

@@ -19,6 +19,7 @@
  *
  * The target of a hint is the replica for which it is stored.
  */
+import { assert } from "../../base/assert.ts";
 import { type BackgroundJob, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
@@ -127,8 +128,8 @@ export class HintDelivery implements DeadlineTarget {
     this.#deps.onProgress();
   }
 
-  /** Forces another pass, because the scan may already be past the new hint. */
   onHintStored(): void {
+    // Rule H11: the scan may already be past the new hint, so another pass must follow.
     this.#foundCount++;
   }
 
@@ -154,7 +155,10 @@ export class HintDelivery implements DeadlineTarget {
 
   /** Handles the result of one block at one recipient. */
   onStored(now: Instant, stored: readonly OpenHint[], skipped: readonly OpenHint[]): void {
+    // Rule H4: a hint is done once enough recipients have it durably. A skipped row does not count.
     const done = stored.filter((hint) => {
+      assert(hint.record !== undefined, "only a hint that was sent can be stored");
+      assert(hint.awaited > 0, "each recipient responds to a hint once");
       hint.awaited--;
       return --hint.needed === 0 && this.#close(hint);
     });
@@ -191,6 +195,7 @@ export class HintDelivery implements DeadlineTarget {
     if (this.#hasDeferred || (mustReset && !this.#deps.hints.resetCount(this.target))) {
       return this.#backOff(now);
     }
+    // Rule H11: only a pass that has found nothing ends the delivery.
     if (isDone) return this.stop(now);
     this.#restart();
     this.#scheduleSlice(now);
@@ -215,6 +220,7 @@ export class HintDelivery implements DeadlineTarget {
       this.#hasDeferred = true;
       return this.#cursor.seek(partition + 1);
     }
+    assert(needed > 0, "some replica must store a hint before it is removed");
     const [isExpired, awaited] = [this.#isExpired(partition), reachable.length];
     for (const key of found) {
       const hint: OpenHint = { partition, key, isExpired, record: undefined, awaited, needed };
@@ -243,11 +249,14 @@ export class HintDelivery implements DeadlineTarget {
     readonly needed: number;
   } {
     const { owners, coOwners, all } = this.#deps.layout().holders(partition);
+    // Rule H7: the transfer may have missed this write, so every old and new owner needs it.
     if (coOwners.length > 0) return { recipients: all, needed: all.length };
+    // Rule H8: an expired hint may count toward W, so all other replicas take its place.
     if (this.#isExpired(partition)) {
       const others = owners.filter((owner) => owner !== this.target);
       return { recipients: others, needed: others.length };
     }
+    // Rule H6: the hint of a former replica goes to a majority of the current ones.
     if (owners.includes(this.target)) return { recipients: [this.target], needed: 1 };
     return { recipients: owners, needed: majorityOf(owners) };
   }
@@ -267,11 +276,11 @@ export class HintDelivery implements DeadlineTarget {
     return push;
   }
 
-  /** Reads the hint each time, because a removed one no longer blocks tombstone GC. */
   #read(hint: OpenHint): BlockRow | undefined {
     if (!this.#open.has(hint)) return undefined;
     const { partition, key } = hint;
     const record = this.#deps.hints.recordFor(partition, key, this.target);
+    // Rule H13: a removed hint no longer blocks tombstone GC, so no copy of it may be sent.
     if (record === undefined) return void this.#close(hint);
     if (hint.record === undefined) {
       if (this.#openBytes >= OPEN_BYTES_MAX) return void this.#close(hint);

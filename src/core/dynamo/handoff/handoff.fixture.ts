@@ -12,7 +12,8 @@ import { EMPTY_CONTEXT } from "../../model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "../../model/causality/record.ts";
 import { registerPayload } from "../../model/causality/register.ts";
-import { keyOf } from "../../model/keys/key.ts";
+import { type Key, keyOf } from "../../model/keys/key.ts";
+import type { MoveStage } from "../../model/ring/changes/layout-change.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../model/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
@@ -24,6 +25,8 @@ import type { StreamEnvelope } from "../../stream/messages.ts";
 import { type PushNode, pushNode } from "../../stream/pushes.fixture.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
+import { decodeHintRow } from "./hint-row.ts";
+import { HINT_PARTITIONS } from "./hint-store.ts";
 import type { JournalWriter } from "../../journal/appender.ts";
 import { NO_JOURNALS } from "../../journal/no-journals.fixture.ts";
 
@@ -33,6 +36,7 @@ export const PARTITIONS = 16;
 /** A hint that has reached a recipient, which may be the node itself. Each block has one hint. */
 export interface Sent {
   readonly to: string;
+  readonly key: Key;
   readonly record: Uint8Array;
   readonly respond: (isStored: boolean) => void;
 }
@@ -50,12 +54,17 @@ export class HandoffFixture {
   readonly engine: MemoryEngine;
   readonly deadlines: DeadlineWheel = new DeadlineWheel();
   readonly connected: Set<string> = new Set();
+  /** The nodes that no message reaches, although they may count as connected. */
+  readonly deaf: Set<string> = new Set();
   readonly events: CoreEvent[] = [];
   /** The results reported to the coordinator, by request ID. */
   readonly stored: Map<number, DiskWriteResult> = new Map();
   layout: Layout;
   sent: Sent[] = [];
   repairedAt: Instant = 0;
+  /** The peers that anti-entropy was asked to compare, and the keys reported to tombstone GC. */
+  readonly missed: NodeId[] = [];
+  readonly hinted: Key[] = [];
   /** The result of subsequent disk writes. */
   disk: DiskWriteResult = "durable";
   readonly scheduler: BackgroundScheduler;
@@ -89,14 +98,14 @@ export class HandoffFixture {
       pushes: this.#nodeOf(SELF).pushes,
       reconcileLayouts: () => {},
       repairedAt: () => this.repairedAt,
-      onWriteMissed: () => {},
-      onHintStored: () => {},
+      onWriteMissed: (_now, peer) => this.missed.push(peer),
+      onHintStored: (key) => this.hinted.push(key),
       isConnected: (node) => this.connected.has(node),
       job: this.scheduler.job("hints"),
       onStored: (_now, _to, id, result) => this.stored.set(id, result),
       receiveBlock: ([row], done) => {
         const respond = (isStored: boolean): void => done(this.now, () => isStored);
-        this.sent.push({ to: SELF, record: row!.record, respond });
+        this.sent.push({ to: SELF, key: row!.key, record: row!.record, respond });
       },
     });
     this.handoff.start(this.now);
@@ -120,7 +129,11 @@ export class HandoffFixture {
   }
 
   follow(owners: readonly string[], names: readonly string[] = owners): void {
-    this.layout = layoutOf(this.layout.epoch + 1, owners, names);
+    this.adopt(layoutOf(this.layout.epoch + 1, owners, names));
+  }
+
+  adopt(layout: Layout): void {
+    this.layout = layout;
     this.handoff.onLayout(this.now);
   }
 
@@ -201,6 +214,13 @@ export class HandoffFixture {
     return this.execute({ kind: "list" }).targets.find((hints) => hints.target === target);
   }
 
+  /** Returns the record that the disk has for this target. */
+  recordFor(key: Key, target: NodeId): Uint8Array | undefined {
+    const row = this.engine.get(HINT_PARTITIONS + this.layout.partitioner.of(key), key);
+    const stored = row instanceof Uint8Array ? decodeHintRow(row) : undefined;
+    return stored?.targets.includes(target) === true ? stored.record : undefined;
+  }
+
   /** Returns the number of keys and bytes stored for a target. */
   count(target: string): readonly [keys: number, bytes: number] {
     const hints = this.hintsFor(target);
@@ -213,18 +233,19 @@ export class HandoffFixture {
     const send = (to: NodeId, { payload }: StreamEnvelope): void => {
       const onDeadline = (now: Instant): void =>
         this.#nodeOf(to).streams.receive(now, self, payload);
-      deadlines.defer(this.now, { onDeadline });
+      if (!this.deaf.has(to)) deadlines.defer(this.now, { onDeadline });
     };
     const node = pushNode({ self, deadlines, effects: { send } }, 1);
+    this.#nodes.set(self, node);
+    if (self === SELF) return node;
     node.pushes.register("hints", () => ({
       job: { readyAt: 0, charge: () => {} },
       store: (_now, [row], done) => {
         const respond = (isStored: boolean): void => done(this.now, true, isStored ? [] : [0]);
         if (row === undefined) respond(true);
-        else this.sent.push({ to: self, record: row.record, respond });
+        else this.sent.push({ to: self, key: row.key, record: row.record, respond });
       },
     }));
-    this.#nodes.set(self, node);
     return node;
   }
 
@@ -247,6 +268,23 @@ export function recordOf(writer: number, valueBytes = 0): Uint8Array {
 
 export function joined(one: Uint8Array, other: Uint8Array): Uint8Array {
   return encodeRecord(decodeRecord(one)!.join(decodeRecord(other)!));
+}
+
+/** Returns a layout in which every partition is at this stage of a move. */
+export function movingLayout(
+  epoch: number,
+  from: readonly string[],
+  to: readonly string[],
+  stage: MoveStage,
+  leaving: readonly string[] = [],
+): Layout {
+  const [before, after] = [from, to].map((owners) => layoutOf(epoch, owners, [...from, ...to]));
+  const { strategy, replicas, regionReplicas, ownerIndexes } = after!;
+  const stages = new Uint8Array(PARTITIONS).fill(stage);
+  const members = { leaving: leaving.map(nodeId), joining: [], lost: [] };
+  const target = { id: epoch, strategy, replicas, regionReplicas, ownerIndexes };
+  const change = { ...target, ...members, stages, amendedMoves: new Map(), isPaused: false };
+  return new Layout({ ...before!.data, change });
 }
 
 export function layoutOf(

@@ -144,6 +144,9 @@ test("handoff: hints that a full disk cannot remove stay listed", () => {
   fixture.drop("a");
   fixture.pass(1_000);
   assert.deepEqual([fixture.hintsFor("a")?.keys, fixture.hintsFor("a")?.state], [1, "waiting"]);
+  fixture.drop("a");
+  fixture.connect("a");
+  assert.equal(fixture.serve(300).length, 1, "their delivery follows the drop");
 });
 
 test("handoff: drop and deliver do nothing for a target without hints", () => {

@@ -7,9 +7,11 @@
  * If there is no fallback, the coordinator stores the hint itself. That hint does not count toward
  * W, because the coordinator's own row already does.
  *
- * An operator can list the hints, trigger their delivery, or drop them (see `admin.ts`).
- *
- * The target of a hint is the replica for which it is stored.
+ * The target of a hint is the replica for which it is stored. A hint may be one of the W copies of
+ * an acknowledged write. That is safe because it is durable before it counts, later writes are only
+ * merged into it, and it is removed only after replicas have stored the same record durably. Only
+ * an operator can drop it earlier (see `admin.ts`). A comment that starts with a rule refers to
+ * docs/internals/safety-rules.md.
  */
 import {
   BACKLOG_URGENT,
@@ -138,7 +140,9 @@ export class Handoff implements Subsystem, DeadlineTarget {
   /** Stores a hint from a coordinator. `onStored` is called once it is durable. */
   acceptHint(now: Instant, from: NodeId, hint: HintMessage): HintRejectReason | undefined {
     const { id, target, key } = hint;
-    if (!this.#isHolder(target, key) || this.#isLeaving) return "not-owner";
+    if (!this.#isHolder(target, key)) return "not-owner";
+    // Rule H12: this node is removed once it has reported no hints, so a later one would be lost.
+    if (this.#isLeaving) return "not-owner";
     const stored = (at: Instant, result: DiskWriteResult): void => {
       this.#deps.onStored(at, from, id, result);
     };
@@ -215,6 +219,7 @@ export class Handoff implements Subsystem, DeadlineTarget {
    */
   get hintCount(): number {
     const { targets, isCounted } = this.#hints;
+    // Rule H12: the hints of earlier boots are unknown until they are counted.
     if (!isCounted) return 1;
     return targets.reduce((sum, target) => sum + Math.abs(this.#hints.countFor(target).keys), 0);
   }
@@ -247,9 +252,9 @@ export class Handoff implements Subsystem, DeadlineTarget {
     if (this.#hints.countFor(peer).keys > 0) this.#scheduleDelivery(now, peer);
   }
 
-  /** Restarts all deliveries, because the hinted keys may have new replicas. */
   onLayout(now: Instant): void {
     const active = [...this.#deliveries.values()].filter(({ isActive }) => isActive);
+    // Rule H9: the hinted keys may have new replicas, so every delivery starts again.
     for (const target of new Set([...this.#hints.targets, ...active.map((each) => each.target)])) {
       this.#deliveries.get(target)?.stop(now);
       this.#scheduleDelivery(now, target);
@@ -395,7 +400,8 @@ export class Handoff implements Subsystem, DeadlineTarget {
     const drop = new HintDrop(target, { hints: this.#hints, deadlines, job }, (at) => {
       this.#markUnhinted(at, target, since);
       this.#drops.delete(target);
-      if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(at, target);
+      // The count may be zero although a full disk is about to reject the last removals.
+      this.#scheduleDelivery(at, target);
     });
     this.#markUnhinted(now, target, since);
     this.#drops.set(target, drop);
@@ -422,10 +428,7 @@ export class Handoff implements Subsystem, DeadlineTarget {
     return delivery;
   }
 
-  /**
-   * Whether this node is leaving and all partitions have moved. It is removed as soon as it reports
-   * having no hints, so a hint accepted after that would be lost.
-   */
+  /** Whether this node is leaving and all partitions have moved. */
   get #isLeaving(): boolean {
     const { change } = this.#deps.layout();
     if (change === undefined || !change.leaving.includes(this.#deps.self)) return false;

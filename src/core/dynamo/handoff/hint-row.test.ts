@@ -18,6 +18,8 @@ test("hint row: malformed bytes are rejected", () => {
   for (let end = 0; end < 4; end++) assert.equal(decodeHintRow(row.subarray(0, end)), undefined);
   assert.equal(decodeHintRow(Uint8Array.of(0, 1, 2)), undefined);
   assert.equal(decodeHintRow(Uint8Array.of(255, ...row)), undefined);
+  const names = Array.from({ length: TARGETS_MAX + 1 }, () => [1, 0x61]).flat();
+  assert.equal(decodeHintRow(Uint8Array.of(TARGETS_MAX + 1, ...names)), undefined);
   const spaced = row.slice();
   spaced[2] = 0x20;
   assert.equal(decodeHintRow(spaced), undefined);

@@ -9,6 +9,7 @@
  * Delivery order and duplicates therefore do not matter, and a million overwrites of a key take no
  * more space than one.
  */
+import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import { REPLICAS_MAX } from "../../model/ring/layout.ts";
 import { type NodeId, checkNodeId } from "../../model/node-id.ts";
@@ -26,6 +27,7 @@ export interface HintRow {
 export const TARGETS_MAX: number = 4 * REPLICAS_MAX;
 
 export function encodeHintRow({ targets, record }: HintRow): Uint8Array {
+  assert(targets.length > 0 && targets.length <= TARGETS_MAX, "a hint must be decodable");
   let size = 1 + record.length;
   for (const target of targets) size += 1 + target.length;
   const writer = new ByteWriter(allocTransient(size));

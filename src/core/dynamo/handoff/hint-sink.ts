@@ -19,10 +19,7 @@ export interface HintSinkDeps {
   ): void;
 }
 
-/**
- * The sender has chosen the recipients of its hints in the layout with this epoch. A row is skipped
- * if its partition has changed since then, because it may need further recipients now.
- */
+/** The sender has chosen the recipients of its hints in the layout with this epoch. */
 export function hintSink(
   now: Instant,
   deps: HintSinkDeps,
@@ -30,12 +27,14 @@ export function hintSink(
   epoch: number,
 ): PushSink | undefined {
   if (epoch !== deps.layout().epoch && from !== deps.self) deps.reconcileLayouts(now, from);
+  // Rule H10: this node cannot tell whether it is a replica until it has the sender's layout.
   if (epoch > deps.layout().epoch) return undefined;
   return {
     job: deps.job,
     store: (_now, block, done) => {
       const layout = deps.layout();
       const rows = block.map((row) => ({ ...row, partition: layout.partitioner.of(row.key) }));
+      // Rule H10: a partition that has changed since that epoch may need further recipients.
       const isOwn = ({ partition }: AddressedRecord): boolean =>
         layout.epochOf(partition) <= epoch && layout.isHolder(deps.self, partition);
       deps.receiveBlock(rows.filter(isOwn), (at, isStored) => {

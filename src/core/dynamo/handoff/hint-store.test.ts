@@ -159,6 +159,30 @@ test("hint store: writes, removals and rejections during the startup count are c
   }
 });
 
+test("hint store: a hint that changes after the startup count has passed it is counted once", () => {
+  const { hints: before, engine } = smallHints();
+  const [a, rows] = [TARGETS[0]!, KEYS.slice(0, 3).map((key) => ({ key, delta: SMALL }))];
+  before.store(0, rows, a, () => {});
+  const { hints, world } = smallHints(engine);
+  hints.countNextSlice();
+  hints.store(0, rows, a, () => {});
+  // The count reaches this partition between the write and its rejection.
+  world.disk = "full";
+  hints.store(1, [{ key: KEYS[3]!, delta: SMALL }], a, () => {});
+  while (!hints.isCounted) hints.countNextSlice();
+  complete(world);
+  assert.deepEqual(hints.countFor(a), counted(engine, a));
+});
+
+test("hint store: resetCount ignores the pending writes of other targets and subsystems", () => {
+  const { hints, world } = smallHints();
+  hints.store(0, [{ key: KEYS[0]!, delta: SMALL }], TARGETS[0]!, () => {});
+  complete(world);
+  hints.store(0, [{ key: KEYS[1]!, delta: SMALL }], TARGETS[1]!, () => {});
+  world.targets.tokenFor({ onCompleted: () => {} });
+  assert.equal(hints.resetCount(TARGETS[0]!), true);
+});
+
 test("hint store: resetCount has no effect while a write for the target is pending", () => {
   const { hints, engine, world } = smallHints();
   const [a, key] = [TARGETS[0]!, KEYS[0]!];

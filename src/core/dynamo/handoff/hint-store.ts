@@ -160,6 +160,7 @@ export class HintStore {
       if (targets.length > TARGETS_MAX) return "full";
       changes.push({ key, before, after: { targets, record } });
     }
+    // Rule H3: a limit rejects all rows of the new write, and never displaces a stored hint.
     if (!this.#usage.fits(changes)) return "full";
     this.#replace(partition, changes, stored, effects);
     return undefined;
@@ -222,11 +223,13 @@ export class HintStore {
     for (const { partition, key, record } of hints) {
       const before = this.#read(partition, key);
       if (before === undefined || !before.targets.includes(target)) continue;
+      // Rule H5: a write that was merged into the hint after it was sent has not been delivered.
       if (record !== undefined && !bytesEqual(record, before.record)) continue;
       const targets = before.targets.filter((node) => node !== target);
       for (const other of this.#hasUnreadable ? targets : []) {
         if (this.countFor(other).keys === 0) this.uncountedTargets.add(other);
       }
+      // Rule H2: the other targets still need the whole record.
       const after = targets.length === 0 ? undefined : { targets, record: before.record };
       if (!changes.has(partition)) changes.set(partition, new Map());
       changes.get(partition)!.set(key, { key, before, after });
@@ -291,6 +294,7 @@ export class HintStore {
       writes.push({ partition: HINT_PARTITIONS + partition, key, row });
     }
     const pending = { onCompleted: this.#onCompleted, partition, changes, isCounted, stored };
+    // Rule H1: only the completion of this write calls `stored`, which acknowledges a hint.
     effects.persist(writes, this.#deps.completions.tokenFor(pending));
   }
 
@@ -326,6 +330,7 @@ export class HintStore {
 function joinedWith(before: HintRow | undefined, record: Uint8Array): Uint8Array | undefined {
   const incoming = decodeRecord(record);
   if (incoming === undefined) return undefined;
+  // Rule H2: the hint keeps the earlier writes, which the new one need not have seen.
   const existing = before === undefined ? undefined : decodeRecord(before.record);
   if (existing === undefined) return record;
   const joined = existing.join(incoming);

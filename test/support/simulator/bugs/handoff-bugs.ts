@@ -2,6 +2,7 @@
 import { WriteSender } from "#src/core/dynamo/write-sender.ts";
 import { QuorumTracker } from "#src/core/quorum/quorum.ts";
 import { HintStore } from "#src/core/dynamo/handoff/hint-store.ts";
+import { CausalRecord } from "#src/core/model/causality/record.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -53,6 +54,23 @@ function hintDroppedOnSend(): Undo {
         const removals = keys.map((key) => ({ partition, key }));
         this.removeTarget(target, removals, () => {});
         return keys;
+      },
+  );
+}
+
+/** A write replaces the hint of its key, and is not merged into it. */
+function hintOverwritten(): Undo {
+  return patchMethod(
+    HintStore.prototype,
+    "store",
+    (original) =>
+      function (this: HintStore, ...args) {
+        const undo = patchMethod(CausalRecord.prototype, "join", () => (incoming) => incoming);
+        try {
+          return original.call(this, ...args);
+        } finally {
+          undo();
+        }
       },
   );
 }
@@ -109,6 +127,15 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "ack-durability",
       apply: strictQuorumCountsFallbacks,
       provoke: isolatedStrictReplicas,
+    },
+  ],
+  [
+    "hint-overwritten",
+    {
+      description: "a write replaces the earlier writes in the hint of its key",
+      checker: "hint-durability",
+      apply: hintOverwritten,
+      provoke: isolatedReplicas,
     },
   ],
   [

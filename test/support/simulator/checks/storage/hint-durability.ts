@@ -9,6 +9,8 @@
  * If n3 is no longer a replica of the key, a majority of the current replicas must hold the write
  * instead. If hints expire, all other replicas must hold it instead.
  *
+ * While a target stays in a hint, the hint must also keep every write that it has had (rule H2).
+ *
  * Applies unless the target lost durable rows after the hint was stored, because it may have
  * confirmed the write before the loss. Collected tombstones count as held: a hint for a tombstone
  * can be stored just as the tombstone is collected, and the target then removes the delivered copy.
@@ -60,7 +62,11 @@ class HintDurabilityChecker extends BaseChecker {
     const before = nodeHints.get(key);
     const hint = hintOf(row);
     for (const target of before?.hint.targets ?? []) {
-      if (hint?.targets.has(target) === true) continue;
+      if (hint?.targets.has(target) === true) {
+        if (descends(hint.record.context, before!.hint.record.context)) continue;
+        this.violations.push(`${key}: ${node} dropped a write from its hint for ${target}`);
+        continue;
+      }
       const isDirect =
         this.run.holders(key).owners.includes(target) && this.run.config.hintExpiryMs === 0;
       const losses = this.#losses.durableLossTimes(key, isDirect ? target : undefined);
