@@ -71,4 +71,21 @@ export const TARGETS: readonly Target[] = [
     ],
     tests: ["src/core/dynamo/handoff/", "test/quick/rules/hints-"],
   },
+  {
+    sources: [
+      "src/core/repair/anti-entropy/anti-entropy.ts",
+      "src/core/repair/anti-entropy/key-comparison.ts",
+      "src/core/repair/anti-entropy/leaf-listing.ts",
+      "src/core/repair/anti-entropy/recent-writes.ts",
+      "src/core/repair/anti-entropy/responder.ts",
+      "src/core/repair/anti-entropy/round.ts",
+      "src/core/repair/anti-entropy/schedule.ts",
+      "src/core/repair/anti-entropy/store.ts",
+    ],
+    tests: ["src/core/repair/anti-entropy/", "test/quick/rules/anti-entropy-"],
+  },
+  {
+    sources: ["src/core/cluster/rebalance/transfers/refill"],
+    tests: ["test/quick/rules/refill-"],
+  },
 ];

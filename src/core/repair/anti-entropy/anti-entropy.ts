@@ -9,11 +9,14 @@
  *
  * A node initiates one round at a time and responds to a few. Rounds, scans and key transfers
  * run in slices, at the pace that the background scheduler allows.
- * The only change that it makes is to merge records, so a lost message cannot affect correctness.
  *
- * A round is one comparison of one partition with one peer (see `round.ts`).
+ * A round is one comparison of one partition with one peer (see `round.ts`). It only merges
+ * records, so it can lose no write. The replicas converge because each pair is compared again until
+ * its roots are equal, and no round skips the same keys forever. Other subsystems rely on a
+ * verified pair to have had the same rows, so only equal roots verify it. A comment that starts
+ * with a rule refers to docs/internals/safety-rules.md.
  */
-import { unreachable } from "../../base/assert.ts";
+import { assert, unreachable } from "../../base/assert.ts";
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -103,6 +106,7 @@ export class AntiEntropy implements Subsystem {
       config,
       pushes,
       job,
+      // Rule A6: a partition that is being refilled is not compared.
       tree: (partition) => (deps.isRefilling(partition) ? undefined : store.tree(partition)),
       isRecent: (now, key) => this.#recentKeys.has(now, keyHash(key).second),
       partitionOf: (key) => deps.layout().partitioner.of(key),
@@ -142,6 +146,7 @@ export class AntiEntropy implements Subsystem {
     }
     this.#schedule.setPairs(now, pairs);
     const round = this.#round;
+    // Rule A5: the two nodes may no longer own the partition.
     if (round !== undefined && round.epoch !== layout.epochOf(round.partition)) {
       this.#endRound(now, "moved");
     }
@@ -285,6 +290,7 @@ export class AntiEntropy implements Subsystem {
     const pair = this.#schedule.take(now);
     if (pair === undefined) return;
     const { partition, peer, isThorough } = pair;
+    assert(this.#areReplicas(partition, peer), "the schedule has only pairs of current owners");
     const tree = this.#node.tree(partition);
     if (tree === undefined) return this.#schedule.onResult(now, pair, "no-tree");
     // The peer is already comparing this pair, and a second round would transfer the same records.
@@ -322,6 +328,7 @@ export class AntiEntropy implements Subsystem {
 
   #onResponse(now: Instant, from: NodeId, response: AntiEntropyResponse): void {
     const round = this.#round;
+    // Rule A2: a late response describes the rows of another time, partition or peer.
     if (round !== undefined && round.id === response.id && round.peer === from) {
       round.onResponse(now, response);
       return this.#finishRound(now);
@@ -362,15 +369,16 @@ export class AntiEntropy implements Subsystem {
       const recentMs = 2 * this.#deps.config.recentMs;
       this.#deps.onRepaired?.(partition, startedAt - recentMs);
     }
+    // Rule A3: the match is that of the root which this node has read at the start of the round.
     if (result === "in-sync") this.#onInSync(now, round, startedAt);
     else this.#schedule.onResult(now, round, result);
   }
 
-  /** Equal hashes do not verify a partition that has unreadable rows. */
   #onInSync(now: Instant, pair: Pair, at: Instant): void {
     const { partition, peer } = pair;
     this.#deps.onCompared?.(partition, peer, []);
     this.#deps.onRepaired?.(partition, now);
+    // Rule A4: equal hashes do not verify a partition that has unreadable rows.
     if (this.#deps.store.hasDamagedRows(partition)) {
       return this.#schedule.onResult(now, pair, "stuck");
     }

@@ -101,6 +101,14 @@ export class TestReplica implements AntiEntropyStore {
   readonly #actor: ActorId;
   #epoch = 1;
   isBusy = false;
+  isRefilling = false;
+  isUrgent = false;
+  isGcEpochExpired = false;
+  /** Whether the loads of rows have not finished yet. */
+  isLoading = false;
+  /** What was reported about the partition of the test keys. */
+  readonly compared: (readonly number[])[] = [];
+  readonly repairedAsOf: number[] = [];
   /** The rows charged to the background scheduler. */
   chargedRows = 0;
   /** Keys whose writes are rejected, as if the disk were full. */
@@ -127,7 +135,14 @@ export class TestReplica implements AntiEntropyStore {
       store: this,
       pushes: this.node.pushes,
       deadlines: this.deadlines,
-      isRefilling: () => false,
+      isRefilling: (partition) => this.isRefilling && partition === cluster.partition,
+      isUrgent: () => this.isUrgent,
+      onCompared: (partition, _peer, leaves) => {
+        if (partition === cluster.partition) this.compared.push(leaves);
+      },
+      onRepaired: (partition, asOf) => {
+        if (partition === cluster.partition) this.repairedAsOf.push(asOf);
+      },
       effects: {
         send: (to, message) => cluster.send(this.id, to, message),
         emit: (event) => this.events.push(event),
@@ -143,7 +158,7 @@ export class TestReplica implements AntiEntropyStore {
       },
       layout: () => cluster.layout,
       gcEpoch: () => 0,
-      isGcEpochExpired: () => false,
+      isGcEpochExpired: () => this.isGcEpochExpired,
     });
   }
 
@@ -197,7 +212,14 @@ export class TestReplica implements AntiEntropyStore {
     return [...this.rows.values()].includes(DAMAGED);
   }
 
-  readonly load = (): Loading => ({ isDone: true });
+  load(): Loading {
+    const isDone = (): boolean => !this.isLoading;
+    return {
+      get isDone() {
+        return isDone();
+      },
+    };
+  }
 
   rowDigest(row: Uint8Array): RecordDigest {
     return (this.#cluster.bugs.digest ?? digestOf)(row);
@@ -268,6 +290,9 @@ export class Cluster {
   sent = 0;
   sentBytes = 0;
   lastSent: AntiEntropyMessage | undefined = undefined;
+  /** Selects the anti-entropy messages that go to `held` instead of the network. */
+  holds: (message: AntiEntropyMessage) => boolean = () => false;
+  readonly held: AntiEntropyMessage[] = [];
   /** The size in bytes of the largest message of each kind. */
   readonly largest: Map<string, number> = new Map();
   readonly #inFlight: Heap<Delivery> = new Heap((left, right) => {
@@ -291,9 +316,10 @@ export class Cluster {
     for (const { repair } of this.owners) repair.start(this.now);
   }
 
-  setLayout(epoch: number): void {
-    this.layout = layoutOf(this.owners.length, epoch);
-    this.start();
+  /** With fewer `replicas`, the last nodes own no partition any more. */
+  setLayout(epoch: number, replicas: number = this.owners.length): void {
+    this.layout = layoutOf(replicas, epoch);
+    for (const { repair } of this.owners) repair.onLayout(this.now);
   }
 
   send(from: NodeId, to: NodeId, message: AntiEntropyMessage): void {
@@ -303,7 +329,8 @@ export class Cluster {
     assert.deepEqual(ANTI_ENTROPY_MESSAGES.read(new ByteReader(exchange)), message);
     this.lastSent = message;
     this.#count(message.kind, exchange.length);
-    this.#transmit(from, to, { exchange });
+    if (this.holds(message)) this.held.push(message);
+    else this.#transmit(from, to, { exchange });
   }
 
   sendStream(from: NodeId, to: NodeId, stream: StreamMessage): void {

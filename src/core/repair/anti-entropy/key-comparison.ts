@@ -11,6 +11,7 @@
  *
  * Only the keys that both listings cover are compared.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/keys/key.ts";
 import { DAMAGED, type DigestRead } from "../../storage/engine.ts";
@@ -85,6 +86,7 @@ export class KeyComparison {
 
   /** Extends `keysToSync` by one slice. Returns true once all keys are compared. */
   compareSlice(now: Instant): boolean {
+    assert(this.isComplete, "a key that an incomplete listing lacks would count as absent");
     if (this.#slice === undefined) {
       const { keys, isLast } = this.#nextDiffering();
       this.#slice = { keys, isLast, loading: this.#node.store.load(keys) };
@@ -132,6 +134,7 @@ export class KeyComparison {
     }
     const isReadableThere = typeof theirs === "object";
     const isReadableHere = ours !== DAMAGED && !isAbsentDigest(ours);
+    // Rule A9: a readable record on one side replaces a damaged or absent row on the other.
     if (isReadableThere || isReadableHere) return true;
     if (theirs === "damaged" || ours === DAMAGED) this.stuckCount++;
     return false;

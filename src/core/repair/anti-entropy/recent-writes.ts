@@ -17,6 +17,8 @@ export class RecentWrites {
   #filling: Uint32Array = new Uint32Array(WORDS);
   #before: Uint32Array = new Uint32Array(WORDS);
   #startedAt = Number.NEGATIVE_INFINITY;
+  /** The number of the current window. */
+  #window = 0;
 
   constructor(windowMs: number) {
     this.#windowMs = windowMs;
@@ -24,23 +26,33 @@ export class RecentWrites {
 
   onWrite(now: Instant, id: number): void {
     this.#rotate(now);
-    const bit = id & BIT_MASK;
+    const bit = bitOf(id, this.#window);
     this.#filling[bit >>> 5]! |= 1 << (bit & 31);
   }
 
   has(now: Instant, id: number): boolean {
     this.#rotate(now);
-    const bit = id & BIT_MASK;
-    return (((this.#filling[bit >>> 5]! | this.#before[bit >>> 5]!) >>> (bit & 31)) & 1) === 1;
+    return hasBit(this.#filling, id, this.#window) || hasBit(this.#before, id, this.#window - 1);
   }
 
   #rotate(now: Instant): void {
     const elapsedMs = now - this.#startedAt;
     if (elapsedMs < this.#windowMs) return;
+    // Rule A13: a key that shares its bit with a hot key gets another bit in the next window.
+    this.#window++;
     const filled = this.#filling;
     this.#filling = this.#before.fill(0);
     const isNextWindow = elapsedMs < this.#windowMs * 2;
     this.#before = isNextWindow ? filled : filled.fill(0);
     this.#startedAt = isNextWindow ? this.#startedAt + this.#windowMs : now;
   }
+}
+
+function bitOf(id: number, window: number): number {
+  return (id + Math.imul(id >>> BITS_LOG2, window)) & BIT_MASK;
+}
+
+function hasBit(bitmap: Uint32Array, id: number, window: number): boolean {
+  const bit = bitOf(id, window);
+  return ((bitmap[bit >>> 5]! >>> (bit & 31)) & 1) === 1;
 }

@@ -7,7 +7,7 @@
  * timeout. There is at most one session per peer, and `respondersMax` in total. Further initiators
  * are rejected as `busy` and retry later. Equal roots need no session.
  */
-import { unreachable } from "../../base/assert.ts";
+import { assert, unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { digestOf, type RecordDigest } from "../../model/causality/record-codec.ts";
@@ -109,6 +109,7 @@ export class AntiEntropyResponder {
   onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
     if (request.kind === "root-request") {
       const isLate = this.#deps.isGcEpochExpired(from, request.gcEpoch);
+      // Rule A7: the root of such a request may be arbitrarily old.
       return isLate ? this.#reject(from, request.id, "ended") : this.#onRoots(now, from, request);
     }
     const session = this.#continueSession(now, from, request.id);
@@ -195,6 +196,7 @@ export class AntiEntropyResponder {
       return this.#decline(from, request, problem ?? "no-tree");
     }
     const { hi, lo } = tree.root;
+    // Rule A1: only equal roots verify a pair.
     if (hi === rootHigh && lo === rootLow) {
       this.#deps.send(from, { kind: "root-match", id });
       return this.#deps.onInSync(now, partition, from);
@@ -213,6 +215,7 @@ export class AntiEntropyResponder {
   }
 
   #rejectReason(peer: NodeId, epoch: number, partition: number): RoundRejectReason | undefined {
+    // Rule A5: only two owners in the same epoch compare a partition.
     if (!this.#deps.areReplicas(partition, peer)) return "not-owner";
     return epoch === this.#deps.epochOf(partition) ? undefined : "stale-epoch";
   }
@@ -245,6 +248,7 @@ export class AntiEntropyResponder {
     from: number,
     listing: LeafListing,
   ): readonly ListedKey[] {
+    assert(listing.isComplete, "the initiator takes a key that is not listed for absent");
     const page: ListedKey[] = [];
     let bytes = 0;
     for (let at = from; at < all.length && page.length < PAGE_KEYS_MAX; at++) {
@@ -262,6 +266,7 @@ export class AntiEntropyResponder {
   #rowToReturn(partition: number, { key, digest }: MergedOffer): BlockRow {
     const { store } = this.#deps;
     const isSame = digest !== undefined && isSameDigest(store.digest(partition, key), digest);
+    // Rule A8: the initiator gets the merged record, unless its offer already had everything.
     return isSame ? { key, record: EMPTY_BYTES } : rowToSend(store, partition, key);
   }
 
@@ -269,6 +274,7 @@ export class AntiEntropyResponder {
   #continueSession(now: Instant, from: NodeId, id: number): ResponderSession | undefined {
     const session = this.#sessions.get(from);
     const isOpen = session?.id === id;
+    // Rule A5: a new epoch ends the session, because this node may be giving up the partition.
     if (isOpen && session.epoch === this.#deps.epochOf(session.partition)) {
       session.lastRequestAt = now;
       return session;

@@ -28,7 +28,7 @@
  * Each request is resent until its response arrives, and other responses are ignored. A round
  * always ends, at the latest at its deadline or when the peer stops responding.
  */
-import { unreachable } from "../../base/assert.ts";
+import { assert, unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/keys/key.ts";
 import type { NodeId } from "../../model/node-id.ts";
@@ -173,6 +173,7 @@ export class AntiEntropyRound {
   advance(now: Instant, readyAt: Instant): void {
     if (this.result !== undefined) return;
     if (now >= this.#roundDeadline) return this.end("late");
+    // Rule A10: a round that waited forever would keep this node from comparing any other pair.
     if (now >= this.#responseDeadline) return this.end("unresponsive");
     if (now < this.#wakeAt) return;
     if (this.#request !== undefined) return this.#send(now, this.#request);
@@ -223,23 +224,22 @@ export class AntiEntropyRound {
   #onLeaves(now: Instant, { pass, branches, hashes }: LeavesResponse): void {
     const isAwaited = this.#phase === (pass === 1 ? "first" : "second");
     const tree = this.#tree();
+    // Rule A2: the hashes must be those of the awaited pass and branches.
     if (!isAwaited || tree === undefined || !isSameList(branches, this.#branches)) return;
     const differing = leafDifferences(branches, tree.leafHashes(branches), hashes);
     if (pass === 1) this.#onFirstPass(now, differing);
     else this.#onSecondPass(now, differing);
   }
 
-  /**
-   * A listing may cover only the first leaves. Each round starts at a different one, so that leaves
-   * that cannot be repaired do not starve the others.
-   */
   #onFirstPass(now: Instant, all: readonly LeafDifference[]): void {
     this.#deps.onCompared(all.map(({ leaf }) => leaf));
     const { isThorough } = this.#deps;
+    // Rule A11: a thorough round also examines the leaves that are being written.
     const differing = all.filter(({ leaf }) => isThorough || !this.#deps.isLeafRecent(now, leaf));
     if (differing.length === 0) return this.end("unstable");
     const fraction = (Math.imul(this.id, ROTATION_STEP) >>> 0) / 2 ** 32;
     const start = Math.floor(fraction * differing.length);
+    // Rule A12: a listing may cover only the first leaves, so each round starts at a different one.
     this.#differences = [...differing.slice(start), ...differing.slice(0, start)];
     // No hash has had time to change, so all of these differences count as persistent.
     if (isThorough) return this.#onSecondPass(now, differing);
@@ -289,6 +289,7 @@ export class AntiEntropyRound {
   }
 
   #sync(now: Instant, keys: readonly Key[]): void {
+    assert(this.#offers === undefined, "a round offers its records once");
     const { pushes, store, job } = this.#deps;
     this.#phase = "syncing";
     this.#pauseUntil(Infinity);

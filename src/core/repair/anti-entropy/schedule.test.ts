@@ -144,7 +144,7 @@ test("schedule: a requested repair reports its progress and an estimate until it
   assert.deepEqual(schedule.progress(330), { done: 4, total: 4, waiting: 0, etaMs: 0 });
 });
 
-test("schedule: a second request is not satisfied by a round that started before it", () => {
+test("rule A3: a second request is not satisfied by a round that started before it", () => {
   const schedule = createSchedule(1);
   for (let pair = schedule.take(0); pair !== undefined; pair = schedule.take(0)) {
     schedule.onInSync(0, pair, 0);

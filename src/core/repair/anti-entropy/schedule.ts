@@ -135,13 +135,16 @@ export class RepairSchedule {
     this.#missedAt.set(peer, now);
     if (this.#rescheduled.has(peer)) return;
     this.#rescheduled.add(peer);
+    const dueAt = now + this.#config.retryMs;
     for (const pair of this.#pairs.get(peer)?.values() ?? []) {
-      if (pair.result === "in-sync") this.#setDue(pair, now + this.#config.retryMs);
+      // Rule A10: if each missed write postponed the pairs, only the first ones would get a turn.
+      if (pair.result === "in-sync" && pair.dueAt > dueAt) this.#setDue(pair, dueAt);
     }
   }
 
   onPeerRefilling(now: Instant, peer: NodeId): void {
     for (const pair of this.#pairs.get(peer)?.values() ?? []) {
+      // Rule A6: the peer no longer has the rows that were verified.
       pair.verifiedAt = undefined;
       pair.result = undefined;
     }
@@ -219,8 +222,8 @@ export class RepairSchedule {
     pair.thoroughFrom = Infinity;
     pair.result = "in-sync";
     if (this.#current === pair) this.#current = undefined;
+    // Rule A3: a verification from before the request does not satisfy it.
     if (at >= pair.requestedAt) this.#requested.delete(pair);
-    // A verification from before the request does not satisfy it.
     if (this.#requested.has(pair)) return this.#setDue(pair, now);
     if (at <= (this.#missedAt.get(peer) ?? -Infinity)) return this.#setDue(pair, now + retryMs);
     this.#rescheduled.delete(peer);

@@ -5,6 +5,7 @@ import { TransferReceiver } from "#src/core/cluster/rebalance/transfers/transfer
 import { TransferSender } from "#src/core/cluster/rebalance/transfers/transfer-sender.ts";
 import { PartitionCleanup } from "#src/core/cluster/rebalance/transfers/partition-cleanup.ts";
 import { ClusterLayout } from "#src/core/cluster/rebalance/cluster-layout.ts";
+import { MerkleTree } from "#src/core/storage/merkle-tree.ts";
 import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
 import { ProgressReporter } from "#src/core/cluster/rebalance/progress-reporter.ts";
 import { SystemRows } from "#src/core/cluster/rebalance/system-rows.ts";
@@ -90,6 +91,26 @@ function refillEndsEarly(): Undo {
       },
   );
   return undoAll([undoStart, undoTake]);
+}
+
+/** A refill reads only one of the other replicas. */
+function refillReadsOneReplica(): Undo {
+  return patchMethod(
+    Refill.prototype,
+    "take",
+    (original) =>
+      function (this: Refill) {
+        const plan = original.call(this);
+        return plan && { ...plan, sources: plan.sources.slice(0, 1) };
+      },
+  );
+}
+
+/** The root of a Merkle tree shows which leaves are in use, but not what they hold. */
+function rootIgnoresRecords(): Undo {
+  return patchGetter(MerkleTree.prototype, "root", function (this: MerkleTree) {
+    return { hi: 0, lo: this.leaves.used().length };
+  });
 }
 
 /** A voter of the layout responds as soon as it has written its state. */
@@ -181,6 +202,24 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a partition counts as refilled before its rows have arrived",
       checker: "regular-reads",
       apply: refillEndsEarly,
+      provoke: frequentDiskLosses,
+    },
+  ],
+  [
+    "refill-reads-one-replica",
+    {
+      description: "a refill reads only one of the other replicas",
+      checker: "refills",
+      apply: refillReadsOneReplica,
+      provoke: frequentDiskLosses,
+    },
+  ],
+  [
+    "root-ignores-records",
+    {
+      description: "replicas with different records of the same keys have equal roots",
+      checker: "verified-pairs",
+      apply: rootIgnoresRecords,
       provoke: frequentDiskLosses,
     },
   ],

@@ -39,6 +39,8 @@ import { fencing } from "./commands/fencing.ts";
 import { queues } from "./commands/queues.ts";
 import { ranges } from "./ranges.ts";
 import { serializability } from "./commands/serializability.ts";
+import { refills } from "./storage/refills.ts";
+import { verifiedPairs } from "./storage/verified-pairs.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
 import { counters, scriptAtomicity, scriptIsolation } from "./commands/scripts.ts";
@@ -84,6 +86,8 @@ const VERSION_CHECKERS = [
   dotUniqueness,
   ackDurability,
   hintDurability,
+  refills,
+  verifiedPairs,
   sessions,
   regularReads,
   effectiveDeletes,

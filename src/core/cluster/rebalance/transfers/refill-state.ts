@@ -31,6 +31,7 @@ export class RefillState {
     const length = Math.ceil(partitionCount / 8);
     const stored = rows.getStamped(ROW);
     this.#bitmap = new Uint8Array(length).fill(0xff);
+    // Rule A14: only a row that this actor has written shows that a partition is complete.
     if (stored !== undefined && stored.length >= length) {
       this.#bitmap.set(stored.subarray(0, length));
     }

@@ -12,6 +12,7 @@
  * A partition stays incomplete while the only row of one of its keys is damaged. Otherwise this
  * node and a replica that missed the write would form a quorum that reports the key as not found.
  */
+import { assert } from "../../../base/assert.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { fromBinary } from "../../../base/utf8.ts";
 import type { Key } from "../../../model/keys/key.ts";
@@ -196,7 +197,8 @@ export class Refill {
   skipReplaced(now: Instant): void {
     const added = replacedMembers(this.#deps.layout()).filter((id) => !this.skipped.includes(id));
     this.#skip(now, added);
-    if (added.length > 0) this.#state?.persist();
+    // Rule A18: a crash must not keep a replaced row, and forget the replicas that it has skipped.
+    this.#state?.persist();
   }
 
   /** Whether a partition is incomplete that this node owns, or has owned before the change. */
@@ -281,6 +283,7 @@ export class Refill {
 
   onResponse(now: Instant, from: NodeId, response: RefillResponse): void {
     const { id, epoch, isNewCluster, complete, partitions } = response;
+    // Rule A16: a response to an earlier boot lacks the rows that were written since.
     if (id !== this.#deps.requestId || this.#remaining === 0) return;
     this.#peersHaveLogs ||= response.hasLogs;
     const sets = { partitions: new Set(partitions), complete: new Set(complete) };
@@ -303,6 +306,7 @@ export class Refill {
     transfer: Pick<Transfer, "rows" | "damagedAt" | "damagedKeys">,
   ): void {
     const { config, isTrusted } = this.#deps;
+    // Rule A17: without that row, this node would report its key as absent.
     if (transfer.damagedAt.size > 0 && config.waitsForDamagedRows && !isTrusted) {
       return this.#block(now, plan.partition, transfer);
     }
@@ -397,11 +401,13 @@ export class Refill {
       return isUp(owner) || !(skipsAll || (downtime.isLongDown(now, owner) && reachesAny));
     });
     for (const owner of awaited) waitsFor.add(owner);
+    // Rule A15: a write that the lost disk has acknowledged may be on any one other replica.
     if (awaited.length > 0) return undefined;
+    assert(reachesAny || skipsAll, "a refill must hear from some other replica");
     const sources = others.filter((owner) => {
       const inventory = this.#inventories.get(owner);
       if (inventory === undefined) return false;
-      // An inventory from before the partition last moved does not show that it is empty.
+      // Rule A16: an inventory from before the partition last moved does not show that it is empty.
       return inventory.partitions.has(partition) || inventory.epoch < layout.epochOf(partition);
     });
     // Only the first source sends the values. Rotate the nearest ones to share that work.
@@ -459,6 +465,7 @@ export class Refill {
     // The processes of a node lose their disk together, so they count as one.
     const { size } = new Set([this.#deps.self, ...this.#inventories.keys()].map(nodeOf));
     const isMost = size > 1 && 2 * size > this.#deps.layout().processCounts.size;
+    // Rule A19: a node that has met all members, or has kept its disk, disproves a new cluster.
     return isMost && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
   }
 
@@ -471,6 +478,7 @@ export class Refill {
     this.#losses.onFilledWithoutReplica(unsourced.filter((each) => this.#lacksRows(each)));
     const isNewCluster = this.#skipsAllDownReplicas(now);
     const lost = partitions.filter((partition) => !this.#repeated.delete(partition));
+    // Rule A18: a skipped replica may have the only copy of a write, so it must not be replaced.
     if (lost.length > 0 && !isNewCluster) this.#skip(now, without);
     this.#state?.remove(partitions);
     this.#remaining -= partitions.length;

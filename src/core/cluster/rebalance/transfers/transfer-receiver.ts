@@ -7,6 +7,7 @@
  * It also pulls the stale rows that former owners offer (see `partition-cleanup.ts`), and
  * runs the transfers of a refill (see `refill.ts`).
  */
+import { assert } from "../../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { TRANSFERRING } from "../../../model/ring/changes/layout-change.ts";
@@ -367,6 +368,8 @@ export class TransferReceiver {
 
   #finishRefill(now: Instant, { transfer, plan }: RefillTransfer): void {
     this.#drop(transfer);
+    const { length } = [...transfer.from, ...transfer.skipped];
+    assert(length === plan.sources.length, "a refill reads or skips each of its sources");
     if (transfer.skipped.length === 0) this.#deps.refill.onTransferred(now, plan, transfer);
     this.startRefills(now);
   }
