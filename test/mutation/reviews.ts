@@ -4,9 +4,9 @@ import type { Mutant } from "./mutants.ts";
 
 export type SurvivorVerdict = "equivalent" | "liveness";
 
-/** `src/core/cluster/register/round.ts` has its reviews in `register-round.txt`. */
+/** `src/core/cluster/register/round.ts` has its reviews in `register/round.txt`. */
 export function reviewFileOf(source: string): string {
-  return `test/mutation/survivors/${source.split("/").slice(-2).join("-").replace(/ts$/, "txt")}`;
+  return `test/mutation/survivors/${source.split("/").slice(-2).join("/").replace(/ts$/, "txt")}`;
 }
 
 /** Returns the verdicts by the name of a mutant, or by the name of a function and a star. */
