@@ -13,7 +13,7 @@ import type { Instant } from "../base/instant.ts";
 
 export const US_PER_MS = 1_000;
 const US_PER_MS_WHILE_AHEAD = 999;
-/** Restarts and the differences between right clocks cause smaller steps than this. */
+/** The differences between right clocks cause smaller steps than this. */
 const JUMP_US = 5_000 * US_PER_MS;
 
 export class ClusterClock {

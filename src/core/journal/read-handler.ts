@@ -4,6 +4,10 @@
  * A read promises that no further entry will have a time up to its end. It therefore ends before
  * the first entry that is not durable yet, and before a time that the member has reserved on its
  * disk. The clock starts from that time after a restart.
+ *
+ * A reservation lies in the future, but a restart must not advance cluster time: a backup would
+ * then date the writes around the restart wrongly. A member therefore releases its reservation when
+ * it shuts down. After a crash, it starts only once the reserved time has come.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
@@ -12,7 +16,7 @@ import { JOURNAL_PARTITION } from "../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { encodeHistory, NO_HISTORY } from "./copyset-history.ts";
 import { decodeEntries, writeEntry } from "./entry.ts";
-import { journalId } from "./journal.ts";
+import { journalId, type JournalRows } from "./journal.ts";
 import {
   ALL_BUCKETS,
   FROM_NOW,
@@ -32,11 +36,19 @@ const CONSUMERS_MAX = 256;
 const CONSUMER_SAVE_MS = 5_000;
 const NO_LOGS = { logs: [], hasLostLogs: false };
 
+/** Returns how long a member must wait before it starts. `clockMs` is the time of its clock. */
+export function reservationLeftMs(rows: JournalRows, clockMs: number): number {
+  const { until, lengthMs } = storedReservation(rows);
+  // The length limits the wait if the clock is behind cluster time.
+  return Math.max(0, Math.min(lengthMs, Math.ceil(until / US_PER_MS - clockMs)));
+}
+
 export class JournalReadHandler {
   readonly #deps: JournalDeps;
   readonly #store: JournalStore;
   readonly #activation: JournalActivation;
   readonly #appender: JournalAppender;
+  /** `requested` is 0 until this boot has made a reservation. */
   readonly #reserved: { requested: number; durable: number };
   #consumersSavedAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -50,15 +62,18 @@ export class JournalReadHandler {
     this.#store = store;
     this.#activation = activation;
     this.#appender = appender;
-    const row =
-      this.#store.all.size === 0 ? undefined : deps.rows.get(JOURNAL_PARTITION, RESERVED_KEY);
-    const reserved = typeof row === "object" ? new ByteReader(row).varint() : 0;
-    this.#reserved = { requested: reserved, durable: reserved };
+    const durable = this.#store.all.size === 0 ? 0 : storedReservation(deps.rows).until;
+    this.#reserved = { requested: 0, durable };
   }
 
   /** No read has returned a later time. */
   get reservedUntil(): number {
     return this.#reserved.durable;
+  }
+
+  /** Gives up the reserved time that no read has used. The member must serve no further read. */
+  releaseReservation(): void {
+    if (this.#reserved.requested > 0) this.#writeReservation(this.#store.clock.latest, 0);
   }
 
   read(query: JournalQuery): JournalResult {
@@ -131,16 +146,26 @@ export class JournalReadHandler {
   #reserve(time: number): void {
     const reserved = this.#reserved;
     if (reserved.requested >= time + RESERVATION_MS.renewBelow * US_PER_MS) return;
-    const until = time + RESERVATION_MS.length * US_PER_MS;
+    reserved.requested = time + RESERVATION_MS.length * US_PER_MS;
+    this.#writeReservation(reserved.requested, RESERVATION_MS.length);
+  }
+
+  #writeReservation(until: number, lengthMs: number): void {
     const writer = new ByteWriter();
     writer.varint(until);
-    reserved.requested = until;
+    writer.varint(lengthMs);
     const row = writer.finish();
     const write = { partition: JOURNAL_PARTITION, key: RESERVED_KEY, row, canUseReserve: true };
     this.#store.write([write], (_now, result) => {
-      if (result === "durable") reserved.durable = until;
+      if (result === "durable") this.#reserved.durable = until;
     });
   }
+}
+
+function storedReservation(rows: JournalRows): { until: number; lengthMs: number } {
+  const row = rows.get(JOURNAL_PARTITION, RESERVED_KEY);
+  const reader = new ByteReader(typeof row === "object" ? row : EMPTY_BYTES);
+  return { until: reader.varint(), lengthMs: reader.varint() };
 }
 
 /** Removes the rows of other keys. The entries no longer name the ones before them. */

@@ -79,6 +79,7 @@ export async function startStandaloneNode({
   if (onFatal !== undefined) host.onFatal(onFatal);
   // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
+  await host.awaitReservedTime();
   host.start();
   if (opened !== undefined) closeAtExit(host, opened.settings.dir);
   if (onEvent !== undefined) host.onEveryEvent(onEvent);

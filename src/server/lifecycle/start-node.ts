@@ -189,6 +189,7 @@ export async function startNode(
     // 5. Start the host, connect to the peers and serve clients. The format comes first, because a
     // joining node stores the layout before it has any peer.
     node.host.raiseFormat(clusterFormat);
+    await node.host.awaitReservedTime();
     return await serve(context, node, bound, joined, place);
   } catch (error) {
     resolver.cancel?.();

@@ -51,6 +51,7 @@ import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { BusyMeter } from "./busy-meter.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
+import { reservationLeftMs } from "../../core/journal/read-handler.ts";
 import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
 import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
@@ -252,6 +253,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
    */
   suspend(): void {
     this.#isSuspended = true;
+  }
+
+  /** Await this before `start`. See `reservationLeftMs`. */
+  async awaitReservedTime(): Promise<void> {
+    const leftMs = reservationLeftMs(this.#engine, Date.now());
+    if (leftMs > 0) await new Promise((resolve) => setTimeout(resolve, leftMs));
   }
 
   /** Starts membership and background work. Call it once the node is reachable. */
@@ -798,6 +805,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped === undefined && !this.isIdle) {
       await this.#drain.wait(Math.max(0, endsAt - performance.now()));
     }
+    this.#inputInTick((node) => node.subsystems.journals.reads.releaseReservation());
     this.#endNodeTick();
     const isPoisoned = this.#stopped !== undefined;
     this.#stop("the node was closed");

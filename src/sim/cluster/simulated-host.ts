@@ -464,6 +464,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#drainStorageInputs();
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
+    this.#node!.subsystems.journals.reads.releaseReservation();
     this.#node!.endTick(this.#scheduler.now + this.#originMs);
     const isClean = !this.#hadRejectedWrite;
     this.leave();
@@ -617,6 +618,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       settings: this.#startupSettings(),
       storage: this.storage,
       isVerified,
+      clockMs: () => this.#ownClockMs,
       later: (delayMs, action) => this.#scheduler.schedule(delayMs, inThisBoot(action)),
       count: (name) => this.#recorder.count(name),
       poll: (epoch, done) => this.#delegate.poll(epoch, inThisBoot(done)),

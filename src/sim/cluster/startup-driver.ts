@@ -9,6 +9,7 @@ import {
   type StartupStep,
   type StoredState,
 } from "../../core/cluster/startup/startup.ts";
+import { reservationLeftMs } from "../../core/journal/read-handler.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName } from "../../core/model/node-id.ts";
 import { GcEpochs } from "../../core/repair/tombstone-gc/gc-epochs.ts";
@@ -26,6 +27,7 @@ export interface SimulatedStartupDeps {
   readonly settings: StartupSettings;
   readonly storage: SimulatedStorage;
   readonly isVerified: boolean;
+  clockMs(): number;
   later(delayMs: number, action: () => void): void;
   count(name: EventName): void;
   poll(laterThanEpoch: number, done: (result: PollResult) => void): void;
@@ -100,15 +102,22 @@ export class SimulatedStartup {
       case "wrong-cluster":
         return assert(false, "a simulation has only one cluster");
       case "start":
-        if (step.restoredData === undefined) return deps.startNode(startup.joined);
+        if (step.restoredData === undefined) return this.#startNode();
         deps.count(`restore-check/${step.restoredData}`);
         return step.restoredData === "keep" ? this.#keepData() : deps.discardData();
     }
   }
 
+  #startNode(): void {
+    const leftMs = reservationLeftMs(this.#deps.storage, this.#deps.clockMs());
+    const start = (): void => this.#deps.startNode(this.#startup.joined);
+    if (leftMs > 0) this.#deps.later(leftMs, start);
+    else start();
+  }
+
   #keepData(): void {
     this.#deps.markVerified((isDurable) => {
-      if (isDurable) this.#deps.startNode(this.#startup.joined);
+      if (isDurable) this.#startNode();
       else this.#deps.later(FULL_DISK_RETRY_MS, () => this.#keepData());
     });
   }
