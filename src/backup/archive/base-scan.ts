@@ -36,7 +36,7 @@ import {
   SCAN_PROGRESS,
 } from "./manifest.ts";
 import { replacedMembers } from "../../core/cluster/rebalance/replacement/replacement-decision.ts";
-import { hasReadQuorum } from "./read-quorum.ts";
+import { countUnreadNodes, hasReadQuorum } from "./read-quorum.ts";
 import { RowMerger } from "./row-merger.ts";
 import { walkPartitions } from "./walk-partitions.ts";
 
@@ -70,6 +70,8 @@ interface Attempt {
   readonly layout: Layout;
   readonly nodes: NodeId[];
 }
+
+type Coverage = Pick<BackedUpPartition, "read" | "hasQuorum" | "unreadNodes">;
 
 const PACK_BYTES: number = 4 * 1024 * 1024;
 
@@ -114,7 +116,7 @@ export class BaseScan {
   }
 
   /** Continues after the packs that exist. The caller writes the manifest. */
-  async run(packs: number): Promise<Omit<Manifest, "lastSegment">> {
+  async run(packs: number): Promise<Omit<Manifest, "lastSegment" | "incompleteBuckets">> {
     this.#findings = await this.#options.fetchFindings?.();
     if (packs > 0) await this.#resume(packs);
     await walkPartitions(this.#calls.backend, {
@@ -160,7 +162,7 @@ export class BaseScan {
     const { epoch } = this.#calls.backend.layout();
     await using rows = new RowMerger();
     const damaged = new Map<Key, Set<NodeId>>();
-    const { read, hasQuorum } = await this.#readReplicas({ partition, rows, damaged });
+    const coverage = await this.#readReplicas({ partition, rows, damaged });
     const totals = { keys: 0, bytes: 0, damaged: 0 };
     const saved = new Set<Key>();
     for await (const table of rows.tables()) {
@@ -179,7 +181,7 @@ export class BaseScan {
         this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
       }
     }
-    return { partition, epoch, read, hasQuorum, ...totals };
+    return { partition, epoch, ...coverage, ...totals };
   }
 
   #writePack(): Promise<void> {
@@ -190,13 +192,14 @@ export class BaseScan {
     return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
   }
 
-  async #readReplicas(copy: PartitionCopy): Promise<Pick<BackedUpPartition, "read" | "hasQuorum">> {
+  async #readReplicas(copy: PartitionCopy): Promise<Coverage> {
     const { owners, needs } = this.#options;
     const resultOf = ({ layout, nodes }: Attempt) => {
       const replicas = layout.owners(copy.partition);
       const unread = layout.nodes.map(({ id }) => id).filter((id) => !nodes.includes(id));
       const read = replicas.filter((id) => nodes.includes(id)).sort();
-      return { read, hasQuorum: hasReadQuorum(layout, replicas, unread, this.#copysets()) };
+      const hasQuorum = hasReadQuorum(layout, replicas, unread, this.#copysets());
+      return { read, hasQuorum, unreadNodes: countUnreadNodes(layout, replicas, unread) };
     };
     const { result, incomplete } = await this.#walker.walk<Attempt>({
       partitions: [copy.partition],

@@ -9,17 +9,19 @@
  * base is named after the first segment that it needs.
  */
 import * as v from "valibot";
-import { parseCursor } from "../../client/journal/journal-reader.ts";
+import type { MissingEntries, WeakQuorum } from "../../core/feed/incomplete-buckets.ts";
 import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
-import { ALL_BUCKETS } from "../../core/journal/reads.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
 import {
   BUCKETS,
+  COUNT,
   JOURNAL_TIME,
   type JournalTime,
   type Manifest,
   MANIFEST,
+  PRINTABLE,
   sumOf,
 } from "./manifest.ts";
 
@@ -47,6 +49,12 @@ export interface FinishedBase extends BaseId, Pick<Manifest, "packs" | "lastSegm
 export interface JournalSegmentHeader extends JournalTime {
   readonly cursor: string;
   readonly buckets: readonly CatalogueEntry[];
+  /** It is empty in the backup of one bucket, which waits for all nodes that the bucket needs. */
+  readonly weakQuorums: readonly WeakQuorum[];
+  /** The holes that were found since the previous segment. */
+  readonly holes: readonly MissingEntries[];
+  /** The entries up to `time` that later segments may have, because their members were skipped. */
+  readonly unread: readonly MissingEntries[];
 }
 
 /** Both ends are inclusive, in milliseconds since 1970. */
@@ -67,12 +75,20 @@ export interface RestorePoint {
 /** How long members keep their journal for a backup that has stopped reading it. */
 export const LEASE_MS = 600_000;
 const CURSOR_LENGTH_MAX: number = 256 * 1024;
+const MEMBER = v.pipe(
+  PRINTABLE,
+  v.transform((id) => id as NodeId),
+);
+const MISSING_ENTRIES = v.array(v.object({ member: MEMBER, from: COUNT, to: COUNT }));
 
 export const SEGMENT_HEADER: v.GenericSchema<unknown, JournalSegmentHeader> = v.intersect([
   JOURNAL_TIME,
   v.object({
     cursor: v.pipe(v.string(), v.maxLength(CURSOR_LENGTH_MAX)),
     buckets: BUCKETS,
+    weakQuorums: v.array(v.tuple([PRINTABLE, COUNT])),
+    holes: MISSING_ENTRIES,
+    unread: MISSING_ENTRIES,
   }),
 ]);
 
@@ -255,8 +271,8 @@ async function pointAt(
   const time = Math.max(end.time, Math.min(header.time, atMs * 1_000 + 999 + header.aheadUs));
   // A member that was unreachable delivers its entries late, but it keeps them only for the lease.
   const complete = await findSegment(archive, base, (each) => {
-    const { members } = parseCursor(each.cursor, archive.source.bucket ?? ALL_BUCKETS);
-    return Math.min(...members.values()) >= time || momentOf(each) >= atMs + LEASE_MS;
+    const hasAll = each.time >= time && each.unread.every(({ from }) => from >= time);
+    return hasAll || momentOf(each) >= atMs + LEASE_MS;
   });
   return { base, lastSegment: Math.max(first, complete), time, momentMs: atMs };
 }

@@ -22,7 +22,7 @@ const [MANIFEST, PACK, SEGMENT] = [manifestName(BASE), packName(BASE, 1), segmen
 const PROGRESS = { startedAt: "", partitions: [], damagedRows: [] };
 const CLUSTER = { epoch: 1, strategy: "", replicas: 1, partitions: 1, nodes: [] };
 const SOURCE = { program: "", finishedAt: "", cluster: CLUSTER, buckets: [], owners: "all" };
-const COUNTS = { ...PROGRESS, ...SOURCE, packs: 1, lastSegment: 1 };
+const COUNTS = { ...PROGRESS, ...SOURCE, packs: 1, lastSegment: 1, incompleteBuckets: [] };
 const MIB = 1024 * 1024;
 /** A body may have several gzip members. This one has 1 KiB, and expands to 1 MiB. */
 const ZEROS = gzipSync(new Uint8Array(MIB));
@@ -66,7 +66,8 @@ async function createBackup(t: TestContext) {
   };
   forge(MANIFEST, header(COUNTS));
   forge(PACK, header(PROGRESS));
-  forge(SEGMENT, header({ time: 1, aheadUs: 0, cursor: "", buckets: [] }));
+  const lists = { buckets: [], weakQuorums: [], holes: [], unread: [] };
+  forge(SEGMENT, header({ time: 1, aheadUs: 0, cursor: "", ...lists }));
   const verify = async (): Promise<string> => {
     try {
       const result = await verifyBackup(archive);

@@ -11,6 +11,13 @@ import {
 } from "../../client/journal/journal-reader.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
+import {
+  countMissingNodes,
+  incompleteBuckets,
+  type MissingEntries,
+  type WeakQuorum,
+  weakQuorumsOf,
+} from "../../core/feed/incomplete-buckets.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
 import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
@@ -21,6 +28,7 @@ import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";
 import { LEASE_MS, readHeader, type JournalSegmentHeader, segmentName } from "./chains.ts";
+import type { Manifest } from "./manifest.ts";
 import type { ArchivedRow } from "./object-codec.ts";
 
 /** The journal has lost entries, so the chain cannot continue. */
@@ -49,6 +57,7 @@ const SEGMENT_BYTES: number = 4 * 1024 * 1024;
 const SEGMENT_MS = 1_000;
 const IDLE_SEGMENT_MS = 5_000;
 const OFFSET_SEGMENTS = 4;
+const EMPTY_HEADER = { time: 0, aheadUs: 0, buckets: [], weakQuorums: [], holes: [], unread: [] };
 
 export class JournalRecorder implements AsyncDisposable {
   readonly chain: number;
@@ -56,6 +65,8 @@ export class JournalRecorder implements AsyncDisposable {
   segment: number;
   /** Once this is true, the nodes are told how far the archive reaches. */
   isReporting = false;
+  /** The holes of the segments since the start of the latest base backup, which clears them. */
+  holes: readonly MissingEntries[] = [];
   readonly #backend: RowBackend;
   readonly #archive: Archive;
   readonly #reader: JournalReader;
@@ -66,6 +77,9 @@ export class JournalRecorder implements AsyncDisposable {
   /** The rows of the next segment, by key and digest. Each replica delivers the same record. */
   #rows: Map<string, Required<ArchivedRow>> = new Map();
   #bytes = 0;
+  readonly #newHoles: MissingEntries[] = [];
+  /** That of the last durable segment. */
+  #unread: readonly MissingEntries[] = [];
   #writtenAt: number = performance.now();
   #writtenBuckets = "";
   /** The highest clock offset that was seen during each of the latest segments. */
@@ -84,7 +98,7 @@ export class JournalRecorder implements AsyncDisposable {
     const reader = await JournalReader.open(backend, { journal, leaseMs: LEASE_MS, ...resumed });
     try {
       // The first segment has only a cursor, so that even the shortest backup can be resumed.
-      const header = { time: 0, aheadUs: 0, cursor: formatCursor(reader.start), buckets: [] };
+      const header = { ...EMPTY_HEADER, cursor: formatCursor(reader.start) };
       if (segment === 0) await archive.write(segmentName(chain, 1), { header, rows: [] });
     } catch (error) {
       reader.close();
@@ -116,6 +130,22 @@ export class JournalRecorder implements AsyncDisposable {
 
   get copysets(): readonly Copyset[] | undefined {
     return this.#reader.copysets;
+  }
+
+  /** Returns the buckets that are incomplete in the last segment, if a scan lacks so many nodes. */
+  incompleteBuckets(unreadNodes: number): string[] {
+    const missingNodes = countMissingNodes([...this.holes, ...this.#unread], Infinity);
+    return incompleteBuckets(this.#weakQuorums(), Math.max(missingNodes, unreadNodes));
+  }
+
+  /** Whether a new base would complete a bucket that is incomplete in the latest one, or since. */
+  canComplete(base: Manifest): boolean {
+    const lasting = incompleteBuckets(
+      this.#weakQuorums(),
+      countMissingNodes(this.#unread, Infinity),
+    );
+    const incomplete = [...base.incompleteBuckets, ...this.incompleteBuckets(0)];
+    return incomplete.some((bucket) => !lasting.includes(bucket));
   }
 
   /** Makes the nodes expect a continuous backup, so that they notice if it never gets a base. */
@@ -165,6 +195,9 @@ export class JournalRecorder implements AsyncDisposable {
         aheadUs: Math.max(...this.#offsets),
         cursor: batch.cursor,
         buckets,
+        weakQuorums: this.#weakQuorums(),
+        holes: this.#newHoles.splice(0),
+        unread: batch.unread,
       };
       await this.#write(header);
       for (const request of answered) {
@@ -174,7 +207,14 @@ export class JournalRecorder implements AsyncDisposable {
     }
   }
 
-  #add({ entries, aheadUs }: JournalBatch): void {
+  #weakQuorums(): readonly WeakQuorum[] {
+    if (this.#archive.source.bucket !== undefined) return [];
+    const levels = new Set(this.#reader.writeLevels.values());
+    return [...levels].flatMap((w) => weakQuorumsOf(this.#backend.layout(), w));
+  }
+
+  #add({ entries, aheadUs, holes }: JournalBatch): void {
+    this.#newHoles.push(...holes);
     // A delayed response can only lower the measured offset, so the highest one is the best.
     this.#offsets[0] = Math.max(this.#offsets[0]!, aheadUs);
     for (const { time: written, correctedTime: time = written, rows } of entries) {
@@ -208,6 +248,8 @@ export class JournalRecorder implements AsyncDisposable {
     this.#writtenBuckets = JSON.stringify(header.buckets);
     await this.#archive.write(segmentName(this.chain, this.segment + 1), { header, rows });
     this.segment++;
+    this.#unread = header.unread;
+    this.holes = this.holes.concat(header.holes);
     if (this.isReporting) this.#reader.report(BACKUP_CONSUMER, header.time);
   }
 }

@@ -46,6 +46,8 @@ export interface BackedUpPartition {
   readonly read: readonly string[];
   /** Whether the nodes that were read overlap every write quorum. */
   readonly hasQuorum: boolean;
+  /** The number of nodes that were not read, and may have the only copies of a write. */
+  readonly unreadNodes: number;
   /** The keys that are not tombstones. A collection is one key. */
   readonly keys: number;
   readonly bytes: number;
@@ -92,9 +94,11 @@ export interface Manifest extends ScanProgress {
   readonly lastSegment: number;
   /** The first time that the base can restore. It is absent if the base is not consistent. */
   readonly end?: JournalTime;
+  /** The Dynamo buckets of which a consistent base may lack acknowledged writes. */
+  readonly incompleteBuckets: readonly string[];
 }
 
-const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+export const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** The name of an object has room for twelve digits. */
 const OBJECT_NUMBER = v.pipe(COUNT, v.maxValue(1e12 - 1));
 /** Text that is safe to print to a terminal unescaped. */
@@ -111,6 +115,7 @@ const PARTITION = v.object({
   epoch: COUNT,
   read: v.array(PRINTABLE),
   hasQuorum: v.boolean(),
+  unreadNodes: COUNT,
   keys: COUNT,
   bytes: COUNT,
   damaged: COUNT,
@@ -158,6 +163,7 @@ export const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
   packs: OBJECT_NUMBER,
   lastSegment: OBJECT_NUMBER,
   end: v.exactOptional(JOURNAL_TIME),
+  incompleteBuckets: v.array(PRINTABLE),
 });
 
 /** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */

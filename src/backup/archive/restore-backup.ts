@@ -127,6 +127,8 @@ class KeyRestore {
   readonly #writer: RecordWriter;
   /** The keys that were unreadable during the backup, which an exact restore must not delete. */
   readonly #lost: ReadonlySet<string>;
+  /** The same applies to every key of these buckets. */
+  readonly #incomplete: readonly string[];
   /** The keys whose values another key holds in a unique index. It may yet give them up. */
   #violating: SavedKey[] = [];
   readonly #jobOrder: JobOrderRestore;
@@ -147,6 +149,7 @@ class KeyRestore {
     this.#jobOrder = new JobOrderRestore(this.#client, snapshot);
     this.#writer = new RecordWriter(calls);
     this.#lost = new Set(snapshot.lostRows.map(({ bucket, key }) => `${bucket}/${key}`));
+    this.#incomplete = snapshot.incompleteBuckets;
   }
 
   get report(): RestoreReport {
@@ -249,8 +252,9 @@ class KeyRestore {
 
   async #remove(key: Key): Promise<void> {
     if (!isLive(await this.#client.read(key), Date.now())) return;
-    const name = printableKey(key);
-    if (this.#lost.has(`${name.bucket}/${name.key}`)) return this.#tally.add(key, "unreadable");
+    const { bucket, key: name } = printableKey(key);
+    const mayBeLost = this.#incomplete.includes(bucket) || this.#lost.has(`${bucket}/${name}`);
+    if (mayBeLost) return this.#tally.add(key, "unreadable");
     if (!this.#options.dryRun) await this.#client.delete(key);
     this.#tally.add(key, "removed");
   }

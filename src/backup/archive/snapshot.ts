@@ -3,6 +3,11 @@
  * them and `restore` writes them. Loading checks every object before the first key is returned.
  */
 import { toFullPrefix, type UserKey } from "../../client/request/user-key.ts";
+import {
+  countMissingNodes,
+  incompleteBuckets,
+  type MissingEntries,
+} from "../../core/feed/incomplete-buckets.ts";
 import { isSelected } from "../../core/model/keys/tuple.ts";
 import { decodeRecord, isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
@@ -70,6 +75,10 @@ export class Snapshot implements AsyncDisposable {
   readonly #prefix: string;
   readonly #point: RestorePoint;
   #buckets: readonly CatalogueEntry[];
+  /** The lowest number of copies that each bucket with a weak quorum has had up to the moment. */
+  readonly #weakQuorums: Map<string, number> = new Map();
+  readonly #holes: MissingEntries[] = [];
+  #lastHeader: JournalSegmentHeader | undefined = undefined;
 
   static async load(archive: Archive, options: SnapshotOptions): Promise<Snapshot> {
     const { bucket = archive.source.bucket } = options;
@@ -129,6 +138,18 @@ export class Snapshot implements AsyncDisposable {
       .map((row) => ({ ...row, bucket: as ?? row.bucket }));
   }
 
+  /** The selected Dynamo buckets that may lack writes which were acknowledged before the moment. */
+  get incompleteBuckets(): readonly string[] {
+    if (this.momentMs === undefined) return [];
+    const { bucket, as } = this.#options;
+    const missing = [...this.#holes, ...(this.#lastHeader?.unread ?? [])];
+    const count = countMissingNodes(missing, this.#point.time);
+    const names = incompleteBuckets([...this.#weakQuorums], count);
+    return [...new Set([...this.manifest.incompleteBuckets, ...names])]
+      .filter((name) => name === (bucket ?? name))
+      .map((name) => as ?? name);
+  }
+
   /** Chunks whose header has no marker belong to no collection, and are left out. */
   async *keys(): AsyncGenerator<SavedKey> {
     for await (const table of this.rows.tables()) {
@@ -148,7 +169,7 @@ export class Snapshot implements AsyncDisposable {
   }
 
   async #load(): Promise<void> {
-    const { base, lastSegment, time } = this.#point;
+    const { base, lastSegment } = this.#point;
     const names = namesOf(this.archive, base, lastSegment);
     const read = (
       name: string,
@@ -161,11 +182,22 @@ export class Snapshot implements AsyncDisposable {
       const some = names.slice(first, first + CONCURRENT_READS);
       const contents = await Promise.all(some.map((name, at) => read(name, first + at)));
       for (const [at, { header, batches }] of contents.entries()) {
-        const isAfterScan = "time" in header && header.time >= (base.end?.time ?? 0);
-        if (isAfterScan && header.time <= time) this.#buckets = header.buckets;
+        if ("time" in header) this.#addHeader(header);
         for await (const rows of batches) await this.#add(some[at]!, rows);
         this.#options.onObject?.(some[at]!, names.length);
       }
+    }
+  }
+
+  #addHeader(header: JournalSegmentHeader): void {
+    const { base, time } = this.#point;
+    const previous = this.#lastHeader;
+    this.#lastHeader = header;
+    if (header.time >= (base.end?.time ?? 0) && header.time <= time) this.#buckets = header.buckets;
+    // The holes of the first segment had ended before the scan began.
+    for (const hole of previous === undefined ? [] : header.holes) this.#holes.push(hole);
+    for (const [bucket, copies] of (previous?.time ?? 0) < time ? header.weakQuorums : []) {
+      this.#weakQuorums.set(bucket, Math.min(copies, this.#weakQuorums.get(bucket) ?? copies));
     }
   }
 

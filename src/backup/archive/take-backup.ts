@@ -140,20 +140,25 @@ async function withRecorder<T>(
   }
 }
 
+/** Takes a base at each interval, and earlier if that completes a Dynamo bucket. */
 async function takeBases(scope: BackupScope, options: FollowOptions): Promise<never> {
   const { archive, recorder, signal } = scope;
-  for (let isNew = false; ; isNew = true) {
+  for (let isNew = false, pauseMs = RETRY_DELAY_MS; ; isNew = true) {
     const { bases, finished, deleted } = await prune(archive, options);
     const base = bases.findLast(({ chain }) => chain === recorder.chain);
     recorder.isReporting = base?.end !== undefined;
     // This segment shows whether the chain has a gap, and gives the next base a new name.
     if (finished.some(({ chain }) => chain === recorder.chain)) await recorder.archiveUntil(0);
-    if (base?.end !== undefined) options.onBase?.(await readManifest(archive, base), isNew);
+    const manifest = base?.end && (await readManifest(archive, base));
+    if (manifest !== undefined) options.onBase?.(manifest, isNew);
     if (deleted > 0) options.onPrune?.(deleted);
     const dueMs = base?.end === undefined ? 0 : momentOf(base.end) + options.baseIntervalMs;
-    await sleep(Math.max(0, Math.min(dueMs - Date.now(), options.baseIntervalMs)), null, {
-      signal,
-    });
+    const dueAt = performance.now() + Math.min(dueMs - Date.now(), options.baseIntervalMs);
+    const leftMs = (): number => Math.max(0, dueAt - performance.now());
+    do await sleep(Math.min(leftMs(), pauseMs), null, { signal });
+    while (leftMs() > 0 && !recorder.canComplete(manifest!));
+    // An early base can be incomplete again, as during a refill, so such bases get ever rarer.
+    pauseMs = leftMs() > 0 ? 2 * pauseMs : RETRY_DELAY_MS;
     while (!(await tryBase(scope, options))) await sleep(RETRY_DELAY_MS, null, { signal });
   }
 }
@@ -182,6 +187,8 @@ async function takeBase(
   const packs = objects.filter(({ kind, segment }) => kind === "pack" && segment > finished);
   // After a crash, the next process continues from the durable segment, so the base starts there.
   const base = { chain, segment: packs[0]?.segment ?? recorder.segment };
+  // The scan reads the writes that the earlier holes have hidden.
+  if (packs.length === 0) recorder.holes = [];
   const calls = new EveryReplica(backend, options.timeoutMs);
   const scope = { base, signal, copysets: () => recorder.copysets };
   const scanned = await new BaseScan(calls, archive, scope, options).run(packs.length);
@@ -190,7 +197,9 @@ async function takeBase(
   // A write that is older than the journal may be only on the replicas that were not read.
   const hasQuorums = scanned.partitions.every(({ hasQuorum }) => hasQuorum);
   const end = hasQuorums && reached.time >= time && { end: { time, aheadUs: reached.aheadUs } };
-  const manifest = { ...scanned, lastSegment: recorder.segment, ...end };
+  const unreadNodes = Math.max(...scanned.partitions.map((each) => each.unreadNodes));
+  const incompleteBuckets = end ? recorder.incompleteBuckets(unreadNodes) : [];
+  const manifest = { ...scanned, lastSegment: recorder.segment, ...end, incompleteBuckets };
   await archive.write(manifestName(base), { header: manifest, rows: [] });
   return manifest;
 }

@@ -18,6 +18,7 @@ export interface IntactBackup {
   /** The base backup and the moment for which the keys were counted. */
   readonly manifest: Manifest;
   readonly momentMs: number | undefined;
+  readonly incompleteBuckets: readonly string[];
   /** The selected keys, including the expired ones. */
   readonly keys: number;
   readonly expired: number;
@@ -71,8 +72,8 @@ async function count(
   const counts = { live: 0, expired: 0, tombstone: 0, absent: 0 };
   for await (const saved of snapshot.keys()) counts[stateOf(saved, Date.now())]++;
   const { live, expired, tombstone: tombstones } = counts;
-  const { manifest, momentMs } = snapshot;
-  return { manifest, momentMs, keys: live + expired, expired, tombstones };
+  const { manifest, momentMs, incompleteBuckets } = snapshot;
+  return { manifest, momentMs, incompleteBuckets, keys: live + expired, expired, tombstones };
 }
 
 async function neededNames(archive: Archive): Promise<Set<string>> {

@@ -235,6 +235,7 @@ function printResult(
       bytes: sumOf(manifest, "bytes"),
       partitions,
       missing,
+      incompleteBuckets: manifest.incompleteBuckets,
       belowQuorum: countBelowQuorum(manifest),
       damaged: sumOf(manifest, "damaged"),
       lost: lostRows(manifest).length,
@@ -260,7 +261,7 @@ function warn(manifest: Manifest): void {
     }
     if (findings !== "") printStderr(`${id} reported at startup: ${findings}`);
   }
-  for (const warning of backupWarnings(manifest)) printStderr(warning);
+  for (const warning of backupWarnings(manifest, manifest.incompleteBuckets)) printStderr(warning);
   const damaged = sumOf(manifest, "damaged");
   if (damaged === 0) return;
   printStderr(`corrupt rows on replicas: ${damaged}`);

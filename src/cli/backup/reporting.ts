@@ -33,8 +33,13 @@ export function momentField(momentMs: number | undefined): string | null {
 }
 
 /** Describes each way in which a backup may lack data. */
-export function backupWarnings(manifest: Manifest): readonly string[] {
-  const warnings: string[] = [];
+export function backupWarnings(
+  manifest: Manifest,
+  incompleteBuckets: readonly string[],
+): readonly string[] {
+  const warnings = incompleteBuckets.map((bucket) => {
+    return `the bucket ${bucket} is incomplete: it may lack writes that only unreachable nodes had`;
+  });
   const missing = missingPartitions(manifest);
   if (missing.length > 0) {
     warnings.push(`the backup is partial: missing partitions ${missing.join(" ")}`);

@@ -107,7 +107,8 @@ export function defineRestore(command: Command): void {
       printCounts(restored, flags);
       printSettingsResults(settings, flags);
     }
-    for (const warning of backupWarnings(snapshot.manifest)) printStderr(warning);
+    const { manifest, incompleteBuckets } = snapshot;
+    for (const warning of backupWarnings(manifest, incompleteBuckets)) printStderr(warning);
     warnAboutKeys(restored, flags);
     warnAboutOtherKeys(restored, flags);
   });
@@ -192,6 +193,7 @@ function toDocument(report: Restored, flags: RestoreFlags): object {
     moment: momentField(snapshot.momentMs),
     backupComplete: !isIncomplete(snapshot.manifest),
     missing: missingPartitions(snapshot.manifest),
+    incompleteBuckets: snapshot.incompleteBuckets,
     dryRun: flags.dryRun === true,
     keys: keys.total,
     restored: keys.restored,

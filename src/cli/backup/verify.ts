@@ -83,7 +83,7 @@ function printContents({ source }: Archive, verified: IntactBackup): void {
   const ofWhich = expired === 0 ? "" : ` (${expired} expired)`;
   const asOf = momentMs === undefined ? "" : ` as of ${formatMoment(momentMs)}`;
   print(`${formatCount(keys, "key")}${ofWhich}, ${formatCount(tombstones, "tombstone")}${asOf}`);
-  for (const warning of backupWarnings(manifest)) print(warning);
+  for (const warning of backupWarnings(manifest, verified.incompleteBuckets)) print(warning);
 }
 
 function printDamage({ damage }: DamagedBackup): void {

@@ -20,6 +20,7 @@ import {
   type PlannedRead,
   type TakenEntries,
 } from "../../core/feed/journal-merge.ts";
+import type { DeclaredLevel } from "../../core/model/buckets/catalogue.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { US_PER_MS } from "../../core/journal/cluster-clock.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
@@ -66,6 +67,8 @@ const RETRY_MS = 250;
 const PAUSE_MS = { min: 4, max: 100 };
 
 export class JournalReader {
+  /** The default W of each member that has responded. */
+  readonly writeLevels: Map<NodeId, DeclaredLevel> = new Map();
   readonly #backend: RowBackend;
   readonly #options: JournalReaderOptions;
   readonly #reading: Set<string> = new Set();
@@ -132,7 +135,7 @@ export class JournalReader {
       this.#plan();
       // A newer layout may have members whose journals have not been read.
       const merged = merge.take(this.#epoch <= this.#plannedEpoch);
-      const hasNews = merged.entries.length > 0 || merged.hasGap;
+      const hasNews = merged.entries.length > 0 || merged.hasGap || merged.holes.length > 0;
       this.#isIdle = !merge.hasBacklog;
       const isStalled = !hasNews && !this.#isIdle && !this.#isCatchingUp;
       this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;
@@ -308,6 +311,7 @@ export class JournalReader {
       if (!response.isKept) this.#problem = `${node} has too many journals, or an older layout`;
       if (response.hasLostLogs) this.#problem = `${node} is recovering its commit logs`;
       this.#epoch = Math.max(this.#epoch, response.epoch);
+      this.writeLevels.set(node, response.w);
       // The time of a member that has just started can be far behind.
       if (response.time > this.#latestTime) {
         this.#latestTime = response.time;

@@ -12,7 +12,7 @@ const history = encodeHistory({
   steps: [{ time: 1, epoch: 1 }],
   sets: [{ members: [A, B, C], copies: 2, isSloppy: false, from: 1, until: Infinity }],
 });
-const MEMBER = { isKept: true, history, inherited: [], logs: [], hasLostLogs: false };
+const MEMBER = { isKept: true, w: 2, history, inherited: [], logs: [], hasLostLogs: false };
 
 test("merge: a feed starts with the sequence of each log that may have a commit in flight", () => {
   const slice = { from: 0, upTo: 0, entries: EMPTY_BYTES, hasMore: false };

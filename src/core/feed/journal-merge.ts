@@ -26,6 +26,7 @@ import { decodeEntries, type JournalEntry } from "../journal/entry.ts";
 import type { JournalQuery, JournalResult } from "../journal/reads.ts";
 import type { UnconfirmedTimes } from "../journal/unconfirmed-period.ts";
 import { type FeedPosition, type FilterState, stateAt } from "./cursor.ts";
+import type { MissingEntries } from "./incomplete-buckets.ts";
 
 /** One read of a round. */
 export interface PlannedRead extends Pick<
@@ -48,6 +49,10 @@ export interface MergedEntries {
 }
 
 export interface TakenEntries extends MergedEntries {
+  /** The holes that were found since the last result, even if they are too few for a gap. */
+  readonly holes: readonly MissingEntries[];
+  /** The periods that the time has passed without a member, whose entries may still arrive. */
+  readonly unread: readonly MissingEntries[];
   /** Returns the member from whose journal each entry is. */
   membersOfEntries(): ReadonlyMap<JournalEntry, NodeId>;
 }
@@ -105,6 +110,7 @@ export class JournalMerge {
   readonly #finished: Set<NodeId> = new Set();
   /** The latest time that a member has reported. */
   #clusterTime = 0;
+  readonly #newHoles: MissingEntries[] = [];
 
   constructor({ journal, time, members }: FeedPosition) {
     this.#journal = journal;
@@ -210,7 +216,7 @@ export class JournalMerge {
       if (read.author !== "") source.heir = source.askedForHeir = undefined;
       return;
     }
-    if (result.from > read.after) source.holes.push([read.after, result.from]);
+    if (result.from > read.after) this.#addHole(source, result.from);
     source.fetched = Math.max(source.fetched, result.upTo);
     if (entries.length === 0) return;
     source.entries = source.entries.concat(entries);
@@ -246,7 +252,11 @@ export class JournalMerge {
       const members = new Map([...before].map(([id, done]) => [id, within(done, after.get(id)!)]));
       return { ...state, journal, time: within(timeBefore, timeAfter), members };
     };
-    return { entries, hasGap, waitsFor, positionAt, membersOfEntries };
+    const holes = this.#newHoles.splice(0);
+    const unread = [...this.#sources.values()].flatMap(({ member, done }) => {
+      return done < timeAfter ? { member, from: done, to: timeAfter } : [];
+    });
+    return { entries, hasGap, waitsFor, holes, unread, positionAt, membersOfEntries };
   }
 
   /** Returns how far the time can advance. It stops at the end of a gap, which must be reported. */
@@ -288,6 +298,11 @@ export class JournalMerge {
     // Nobody remembers that time, so any nodes may have shared a partition.
     const copies = Math.min(...(this.copysets?.map((set) => set.copies) ?? [1]));
     return new Set(ids.map(nodeOf)).size < copies ? [] : ids;
+  }
+
+  #addHole({ member, fetched: from, holes }: Source, to: number): void {
+    holes.push([from, to]);
+    this.#newHoles.push({ member, from, to });
   }
 
   #onHistory(source: Source, { history, time }: JournalResult): void {
@@ -342,7 +357,7 @@ export class JournalMerge {
     source.hasMore = asked.size === 0;
     if (!this.#members.every((member) => asked.has(member))) return;
     source.end = Math.min(source.end, this.#clusterTime);
-    source.holes.push([source.fetched, source.end]);
+    this.#addHole(source, source.end);
     source.fetched = Math.max(source.fetched, source.end);
   }
 

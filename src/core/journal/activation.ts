@@ -4,7 +4,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../model/buckets/catalogue.ts";
-import { copysetsOf, copysetsOfAll } from "../model/ring/copysets.ts";
+import { copysetsOf, majorityCopysets } from "../model/ring/copysets.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { NO_HISTORY, withCopysets } from "./copyset-history.ts";
@@ -152,9 +152,7 @@ export class JournalActivation {
     this.#recorded.set(journal, inputs);
     const step = { time: this.#store.time(), epoch };
     const sets =
-      name === ALL_BUCKETS
-        ? copysetsOfAll(layout(), config.w)
-        : copysetsOf(layout(), name, config.w);
+      name === ALL_BUCKETS ? majorityCopysets(layout()) : copysetsOf(layout(), name, config.w);
     journal.history = withCopysets(history, step, sets, head.floor);
     if (journal.history !== history) this.#store.write([journal.historyWrite()]);
   }

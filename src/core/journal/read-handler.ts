@@ -94,7 +94,7 @@ export class JournalReadHandler {
     const own = this.#store.on.get(name)?.history ?? NO_HISTORY;
     const lastStep = own.steps.at(-1)?.time ?? 0;
     const history = (query.knownStep ?? lastStep) === lastStep ? EMPTY_BYTES : encodeHistory(own);
-    const result = { isKept, time, history, inherited, ...logs };
+    const result = { isKept, time, w: this.#deps.config.w, history, inherited, ...logs };
     if (isKept) this.#reserve(time);
     if (!isKept || after === FROM_NOW) {
       return { ...result, from: after, upTo: after, entries: EMPTY_BYTES, hasMore: false };

@@ -1,4 +1,5 @@
 /** What a reader asks of one member's journal, and what it gets. */
+import type { DeclaredLevel } from "../model/buckets/catalogue.ts";
 import type { NodeId } from "../model/node-id.ts";
 import type { JournalSlice } from "./journal.ts";
 import type { UnconfirmedTimes } from "./unconfirmed-period.ts";
@@ -56,6 +57,8 @@ export interface JournalResult extends JournalSlice {
   readonly isKept: boolean;
   /** The member's cluster time. */
   readonly time: number;
+  /** The member's default W, which applies to the Dynamo buckets that set none. */
+  readonly w: DeclaredLevel;
   /** The encoded copyset history, if the query has asked for it. Otherwise it is empty. */
   readonly history: Uint8Array;
   /** The journals of the same name that the member has inherited. */

@@ -591,6 +591,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       isKept: true,
       hasMore: false,
       time: 5,
+      w: "quorum",
       grantedPrefix: "a/",
       history: BYTES,
       inherited: [{ author: nodeId("n1"), end: 3 }],

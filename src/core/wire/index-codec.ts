@@ -47,7 +47,7 @@ const paths = where(list(u8, utf8Text(3 * INDEX_PATH_LENGTH_MAX)), (each) => {
   return checkPaths(each) === undefined;
 });
 const position = binary(KEY_BYTES_MAX + ENTRY_BYTES_MAX);
-const level: WireField<IndexResult["r"]> = {
+export const level: WireField<IndexResult["r"]> = {
   write: (writer, value) => writer.u8(levelCodeOf(value)),
   read: (reader) => readLevel(reader) ?? (reader.fail(), "quorum"),
 };

@@ -14,6 +14,7 @@ import {
 } from "../journal/reads.ts";
 import type { UnconfirmedTimes } from "../journal/unconfirmed-period.ts";
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
+import { level } from "./index-codec.ts";
 import {
   binary,
   blob,
@@ -105,6 +106,7 @@ export const JOURNAL_RESPONSE: MessageSchema<JournalResponse, FrameKind> = {
     hasMore: nextFlag(1),
     hasLostLogs: nextFlag(2),
     time,
+    w: level,
     grantedPrefix: binary(KEY_BYTES_MAX),
     history: blob,
     inherited: list(varint, struct<InheritedJournal>({ author: nodeName, end: time })),

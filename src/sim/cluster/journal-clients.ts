@@ -8,10 +8,12 @@
 import type { Random } from "../../core/base/random.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
 import { FeedFilter, type FeedWrite, type FeedRead } from "../../core/feed/feed-filter.ts";
+import { weakQuorumsOf } from "../../core/feed/incomplete-buckets.ts";
 import {
   JournalMerge,
   type MergedEntries,
   type PlannedRead,
+  type TakenEntries,
 } from "../../core/feed/journal-merge.ts";
 import { type KeyChange, valueOf } from "../../core/feed/key-changes.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
@@ -63,7 +65,7 @@ abstract class JournalClient {
   }
 
   /** Calls `done` to start the next round. */
-  protected abstract onMerged(merged: MergedEntries, done: () => void): void;
+  protected abstract onMerged(merged: TakenEntries, done: () => void): void;
 
   protected readNow(): ReadonlyMap<NodeId, JournalResult | undefined> {
     const read = { author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
@@ -221,6 +223,9 @@ export class ContinuousBackup extends JournalClient {
     base: [],
     entries: [],
     moments: [],
+    holes: [],
+    unread: [],
+    weakQuorums: [],
     gaps: 0,
   };
   #isScanned = false;
@@ -238,12 +243,15 @@ export class ContinuousBackup extends JournalClient {
     );
   }
 
-  protected onMerged({ entries, hasGap }: MergedEntries, done: () => void): void {
+  protected onMerged({ entries, hasGap, holes, unread }: TakenEntries, done: () => void): void {
     const { sim, record } = this;
     for (const entry of entries) {
       record.entries.push({ ...entry, time: entry.correctedTime ?? entry.time });
     }
     if (hasGap) record.gaps++;
+    record.holes.push(...holes);
+    record.unread = unread;
+    record.weakQuorums = weakQuorumsOf(sim.layout, sim.config.w);
     const time = this.#isScanned && sim.phase === "safety" ? this.timeNow() : undefined;
     const wallMs = Math.min(...sim.nodes.map((node) => sim.wallMs(node)));
     if (time !== undefined) record.moments.push({ at: sim.now, time, wallMs });

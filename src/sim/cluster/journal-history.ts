@@ -1,6 +1,7 @@
 /** What the readers of the journals have received in a run. */
 import type { Instant } from "../../core/base/instant.ts";
 import type { FeedWrite } from "../../core/feed/feed-filter.ts";
+import type { MissingEntries, WeakQuorum } from "../../core/feed/incomplete-buckets.ts";
 import type { FeedRow } from "../../core/feed/key-changes.ts";
 import type { Key } from "../../core/model/keys/key.ts";
 import type { JournalEntry } from "../../core/journal/entry.ts";
@@ -22,6 +23,9 @@ export interface ArchiveRecord {
   readonly entries: JournalEntry[];
   /** Moments after the scan, with the latest cluster time and the earliest wall clock. */
   readonly moments: { readonly at: Instant; readonly time: number; readonly wallMs: number }[];
+  readonly holes: MissingEntries[];
+  unread: readonly MissingEntries[];
+  weakQuorums: readonly WeakQuorum[];
   gaps: number;
 }
 

@@ -38,27 +38,33 @@ test("backup: reads the hints of a sloppy bucket while an owner is down", async 
   await cluster.nodes.find(({ host }) => host.id === owners[2])!.stop();
   await eventually("a write with a hint", () => carts.put("ada", 1, { w: 3 }));
   const { keys, manifest } = await backUp(without(client, [owners[2]!]));
-  assert.deepEqual([keys, manifest.end !== undefined], [1, true]);
+  assert.deepEqual([keys, manifest.end !== undefined, manifest.incompleteBuckets], [1, true, []]);
 
   const fallback = client.layout().nodes.find(({ id }) => !owners.includes(id))!.id;
   const { partitions } = (await backUp(without(client, [owners[2]!, fallback]))).manifest;
-  assert.equal(partitions[client.layout().partitioner.of(key)]!.hasQuorum, false);
+  assert.equal(partitions[client.layout().partitioner.of(key)]!.unreadNodes, 2);
 });
 
-test("backup: counts the fallbacks of the bucket default before any write to it is known", async (t) => {
-  const cluster = await LocalCluster.start({ count: 4, settings: { partitions: 16 } });
-  t.after(() => cluster.stop());
-  const client = await RemoteClient.connect(cluster.addresses);
+test("backup: names the bucket default without two nodes, before any write to it is known", async (t) => {
+  const ports = await freePorts(6);
+  const peers = ports.map((port, index) => {
+    return { id: `n${index}`, address: at(port), zone: `z${index % 3}` };
+  });
+  const stores = await Promise.all(
+    peers.map(({ id, address }) => open({ node: { id, listen: address, peers, partitions: 16 } })),
+  );
+  t.after(() => Promise.all(stores.map((store) => store.close())));
+  const client = await RemoteClient.connect(peers.map(({ address }) => address));
   t.after(() => client.close());
-  const key = keyOf("default", "ada");
-  const owners = client.layout().ownersOf(key);
-  const fallback = client.layout().nodes.find(({ id }) => !owners.includes(id))!.id;
-  // These two may have acknowledged the bucket's first write, of which no other member knows.
-  const { partitions } = (await backUp(without(client, [owners[0]!, fallback]))).manifest;
-  assert.equal(partitions[client.layout().partitioner.of(key)]!.hasQuorum, false);
+  await eventually("a consistent backup", async () => {
+    await stores[0]!.bucket("stock").configure({ kind: "dynamo", quorums: "strict" });
+    // These two may have acknowledged the bucket's first write, of which no other member knows.
+    const { manifest } = await backUp(without(client, ["n0", "n3"]));
+    assert.deepEqual([manifest.end !== undefined, manifest.incompleteBuckets], [true, ["default"]]);
+  });
 });
 
-test("backup: needs each of three regions only if writes are acknowledged locally", async (t) => {
+test("backup: does without one of three regions, and names a bucket with local writes", async (t) => {
   const addresses = (await freePorts(3)).map(at);
   const peers = ["ap", "eu", "us"].map((id, index) => ({
     id,
@@ -77,7 +83,8 @@ test("backup: needs each of three regions only if writes are acknowledged locall
     await eventually(`a backup with ${w}`, async () => {
       await stores[0]!.bucket("carts").configure({ kind: "dynamo", w });
       const { manifest } = await backUp(without(client, ["us"]));
-      assert.equal(manifest.end !== undefined, w === "quorum");
+      assert.notEqual(manifest.end, undefined);
+      assert.deepEqual(manifest.incompleteBuckets, w === "quorum" ? [] : ["carts"]);
     });
   }
 });

@@ -12,7 +12,7 @@ import { at, freePorts } from "../../support/ports.ts";
 const KEYS = Array.from({ length: 20 }, (_, index) => `key${index}`).sort();
 const journal = { retentionMs: 600_000 };
 
-test("zone down: feeds, expiry, scans and backups go on, unless quorums are sloppy", async (t) => {
+test("zone down: backups go on, and so do feeds, expiry and scans with strict quorums", async (t) => {
   const [redisPort] = await freePorts(1);
   const cluster = await DurableCluster.start({
     count: 6,
@@ -27,7 +27,7 @@ test("zone down: feeds, expiry, scans and backups go on, unless quorums are slop
   });
   await using db = await cluster.connect();
   const run = (...args: readonly string[]) => gramme([...args, "--node", cluster.addresses[1]!]);
-  // A backup of all buckets would wait for the zone while any of them has sloppy quorums.
+  // The expiry of the Redis keys would wait for the zone if their bucket had sloppy quorums.
   await db.configure({ quorums: "strict" });
   const [orders, locks] = [db.bucket("orders", json(), { quorums: "strict" }), db.bucket("locks")];
   await orders.configure({ journal, kind: "dynamo", quorums: "strict" });
@@ -77,6 +77,6 @@ test("zone down: feeds, expiry, scans and backups go on, unless quorums are slop
   await eventually("status names the wait", async () => {
     const { stdout } = await run("status");
     assert.match(stdout, /change feeds of 1 bucket wait for n0 and n3/);
-    assert.match(stdout, /Backups wait for n0 and n3/);
+    assert.doesNotMatch(stdout, /Backups wait/);
   });
 });

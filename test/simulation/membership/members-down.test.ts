@@ -115,30 +115,39 @@ test("members down: readers go on and start without two nodes that share no part
   for (const read of [behind, ...readers]) assert.deepEqual(read(), CURRENT);
 });
 
-test("members down: readers of a sloppy bucket wait, and status says so", () => {
+test("members down: the feed of a sloppy bucket waits, and the backup of all buckets goes on", () => {
   const sim = start({ buckets: { siblings: { journal } } });
-  const [strict, ...sloppy] = ["strict", "siblings", ALL_BUCKETS].map((each) => follow(sim, each));
+  const [sloppy, ...others] = ["siblings", "strict", ALL_BUCKETS].map((each) => follow(sim, each));
   const waitsFor = unrelated(sim);
   for (const id of waitsFor) sim.node(id).crash();
-  assert.deepEqual(strict!(), CURRENT);
-  for (const read of sloppy) assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
-  assert.deepEqual(waitProblems(sim), ["feeds-waiting", "backups-waiting"]);
+  for (const read of others) assert.deepEqual(read(), CURRENT);
+  assert.deepEqual(sloppy!(), { ...CURRENT, isCurrent: false, waitsFor });
+  assert.deepEqual(waitProblems(sim), ["feeds-waiting"]);
 });
 
-test("members down: backups wait for one of three regions only if writes are local", () => {
-  const w = "local-quorum";
+test("members down: a backup goes on without one of three regions, whatever W is", () => {
   const cases: Partial<SimulationOptions>[] = [
     {},
-    { config: { w } },
-    { buckets: { strict: { w } } },
+    { config: { w: "one" } },
+    { config: { w: "local-quorum" } },
+    { buckets: { strict: { w: "local-quorum" } } },
   ];
-  for (const [index, options] of cases.entries()) {
+  for (const options of cases) {
     const sim = start({ nodes: 3, replicas: 1, regions: ["ap", "eu", "us"], ...options });
     const read = follow(sim, ALL_BUCKETS);
     sim.node("n3").crash();
-    assert.equal(read().isCurrent, index === 0);
-    assert.deepEqual(waitProblems(sim), index === 0 ? [] : ["backups-waiting"]);
+    assert.deepEqual(read(), CURRENT);
+    assert.deepEqual(waitProblems(sim), []);
   }
+});
+
+test("members down: a backup waits for a majority of a partition, and status says so", () => {
+  const sim = start({});
+  const read = follow(sim, ALL_BUCKETS);
+  const waitsFor = sim.replicas(KEY).slice(1).sort();
+  for (const id of waitsFor) sim.node(id).crash();
+  assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
+  assert.deepEqual(waitProblems(sim), ["backups-waiting"]);
 });
 
 test("members down: status reports that half of the replicas are too few for a backup", () => {

@@ -296,10 +296,6 @@ export class Catalogue {
     return this.rules(bucketOf(key));
   }
 
-  get hasSloppyBuckets(): boolean {
-    return [this.rules(DEFAULT_BUCKET), ...this.#rules.values()].some(({ isSloppy }) => isSloppy);
-  }
-
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
   uniqueIndexesOf(key: Key): IndexDefinitions | undefined {
     return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));

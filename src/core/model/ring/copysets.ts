@@ -64,15 +64,12 @@ function withFallbacks({ nodes }: Layout, sets: readonly Copyset[]): readonly Co
   return [...sets, { members: nodes.map(({ id }) => id), copies, isSloppy: true }];
 }
 
-/** Returns the copysets of all buckets together, which are regional if those of any bucket are. */
-export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyset[] {
-  const isLocal = layout.catalogue.entries.some(([, settings]) => {
-    return isLocalLevel(settings.w);
-  });
-  const levels = new Set(isLocal && layout.regions.length > 1 ? [w, "local-quorum" as const] : [w]);
-  // A linearizable bucket needs a majority, and no level needs more copies than that.
-  const sets = [...levels].flatMap((level) => replicaSets(layout, level, undefined));
-  return layout.catalogue.hasSloppyBuckets ? withFallbacks(layout, sets) : sets;
+/**
+ * Returns the copysets for a backup of all buckets, which are those of linearizable buckets. The
+ * settings of a Dynamo bucket must not stop that backup. See `feed/incomplete-buckets.ts`.
+ */
+export function majorityCopysets(layout: Layout): readonly Copyset[] {
+  return replicaSets(layout, "quorum", undefined);
 }
 
 /**

@@ -5,8 +5,7 @@
  */
 import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import { formatCount } from "../../base/format-count.ts";
-import { replacedMembers } from "../../cluster/rebalance/replacement/replacement-decision.ts";
-import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copysets.ts";
+import { copysetsOf, majorityCopysets, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../journal/reads.ts";
@@ -427,17 +426,12 @@ class Assessment {
       `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
     const feeds = new Map<string, readonly string[]>();
     for (const name of new Set(running.flatMap((each) => each.journals))) {
-      const sets = levelsOf(running, "w").flatMap((w) => {
-        if (name !== ALL_BUCKETS) return copysetsOf(layout, name, w);
-        // A base backup reads a majority, so half of an even number of owners is too few.
-        return copysetsOfAll(layout, w).map((set) => {
-          return set.isSloppy
-            ? set
-            : { ...set, copies: Math.min(set.copies, set.members.length / 2) };
-        });
-      });
-      const replaced = name === ALL_BUCKETS ? replacedMembers(layout) : [];
-      const needed = neededMembers(sets, missing, replaced);
+      // A base backup reads a majority, so half of an even number of owners is too few.
+      const sets =
+        name === ALL_BUCKETS
+          ? majorityCopysets(layout).map((set) => ({ ...set, copies: set.members.length / 2 }))
+          : levelsOf(running, "w").flatMap((w) => copysetsOf(layout, name, w));
+      const needed = neededMembers(sets, missing);
       if (needed.length === 0) continue;
       if (name !== ALL_BUCKETS) feeds.set(name, needed);
       else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);

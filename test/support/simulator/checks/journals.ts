@@ -24,8 +24,11 @@
  *     batches   it has all puts of a batch or none, also if they are in two buckets
  *     moment    it has the puts that were acknowledged before, and none that began later; a
  *               linearizable put counts once it is in the rows of a second node
+ *
+ * Both excuse a missing put in a Dynamo bucket that the restore names as incomplete.
  */
 import { bytesToBinary } from "#src/core/base/utf8.ts";
+import { countMissingNodes, incompleteBuckets } from "#src/core/feed/incomplete-buckets.ts";
 import { contains } from "#src/core/model/causality/context.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import {
@@ -386,7 +389,7 @@ class RestoreChecker extends BaseChecker {
       const copiedAt = this.#evidence.copiedAt.get(putName(put)) ?? 0;
       if (put.bucket === "linearizable" && copiedAt >= at) continue;
       this.checked++;
-      if (this.#has(state, put)) continue;
+      if (this.#has(state, put) || this.#isNamedIncomplete(archive, put, time)) continue;
       this.violations.push(`the state at ${at} ms lacks the acknowledged ${putName(put)}`);
     }
     const earliest = wallMs * 1_000 - 1;
@@ -414,6 +417,7 @@ class RestoreChecker extends BaseChecker {
       // The store itself can keep a part of a failed batch whose only disk is lost.
       if (!this.counts(this.#evidence.lostNodes.size === 0) || missing === undefined) continue;
       if (this.#wasLostInCrash(archive, put, missing)) continue;
+      if (this.#isNamedIncomplete(archive, missing, time)) continue;
       this.violations.push(`the state at ${time} has ${putName(put)} without ${putName(missing)}`);
     }
   }
@@ -462,6 +466,17 @@ class RestoreChecker extends BaseChecker {
     const [first] = copies.toSorted((left, right) => left.time - right.time);
     const isRepairedFirst = put.bucket !== "linearizable" && first?.stamp === NO_STAMP;
     return isRepairedFirst || !copies.some((entry) => shows(entry, other));
+  }
+
+  /**
+   * guarantees.md: "A restore names the Dynamo buckets that are incomplete at its moment." That
+   * excuses a put only if the backup lacks as many nodes as have acknowledged it.
+   */
+  #isNamedIncomplete(archive: ArchiveRecord, { key }: HistoryEntry, time: number): boolean {
+    const count = countMissingNodes([...archive.holes, ...archive.unread], time);
+    const isNamed = incompleteBuckets(archive.weakQuorums, count).includes(bucketOf(key));
+    const { isLinearizable } = this.run.layout.catalogue.rules(bucketOf(key));
+    return isNamed && !isLinearizable && count >= this.#evidence.quorum;
   }
 
   /** Whether the state has the put's value, or one that has replaced it. */
