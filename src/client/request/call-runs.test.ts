@@ -146,6 +146,10 @@ test("rule L20: calls that return a fencing token share no run in which a key ch
       ["put a", "mutate b", "mutate b"],
       ["ab", "b"],
     ],
+    [
+      ["mutate a", "put b", "mutate a"],
+      ["ab", "a"],
+    ],
     [["get a", "get a"], ["aa"]],
   ] as const) {
     const { results, sent } = busyStore();

@@ -174,3 +174,12 @@ test("retries: a write whose outcome is unknown keeps its ID through any refusal
     assert.deepEqual(callAfter(retries, failure), { ...CALL, isResent: true });
   }
 });
+
+test("retries: an attempt starts only with a whole millisecond left", () => {
+  for (const retriesMax of [5, undefined]) {
+    const retries = new Retries(GET, retriesMax, 10, retryBudget());
+    assert.equal(retries.waitMsAfter(UNAVAILABLE, 9, 0), 0);
+    assert.equal(retries.next(9, 0, 0)?.timeoutMs, 1);
+    assert.equal(retries.waitMsAfter(UNAVAILABLE, 9.5, 0), undefined);
+  }
+});

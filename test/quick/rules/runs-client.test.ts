@@ -1,9 +1,11 @@
 /** How the TypeScript client forms its runs, and retries and resends its calls. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Call, type KindCheck } from "#src/client/request/call.ts";
+import { Call, type KindCheck, type SuccessOutcome } from "#src/client/request/call.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
+import { runUpdateCallback } from "#src/client/request/running-callback.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
+import { RUN_BYTES_MAX } from "#src/core/protocol/run.ts";
 import type { CallFailure } from "#src/core/retry/call-outcome.ts";
 import {
   lasting,
@@ -155,6 +157,43 @@ test("rule R5: each call of a run gets its own outcome, and only the rest is sen
   assert.deepEqual([store.results.slice(3), store.queue.running], [[3, 4], 1]);
 });
 
+test("rule R5: the failure of a later call is final, and each receipt counts its own values", async () => {
+  const { model, store } = startBusy();
+  const results: unknown[] = [];
+  const resolve = (result: unknown): void => void results.push(result);
+  const reject = (error: unknown): void => resolve((error as GrammeError).code);
+  const handler = { read: (done: SuccessOutcome) => done.receipt.siblings, resolve, reject };
+  for (const line of ["set a 1", "del b", "set c 2"]) {
+    new Call(store.scope, requestOf(line), {}, handler).start();
+  }
+  await model.untilQuiet();
+  const done = model.run(model.open[0], 2) as SuccessOutcome;
+  await model.answer({ ...done, later: [...done.later!, NO_QUORUM] });
+  assert.deepEqual([results, model.isIdle], [[1, 0, "QUORUM_NOT_MET"], true]);
+});
+
+test("client runs: puts with a TTL share a run, which may fill its limit exactly", async () => {
+  const { model, store } = startBusy();
+  const half = "v".repeat(RUN_BYTES_MAX / 2 - "db0/a".length);
+  for (const key of "abc") store.start({ ...requestOf(`set ${key} ${half}`), ttlMs: 1 });
+  await model.untilQuiet();
+  assert.deepEqual(
+    model.open.map(({ request }) => request.later.length),
+    [1, 0],
+  );
+});
+
+test("client runs: a run counts as unsent until its turn ends, and is sent even if the store closes", async () => {
+  const { model, store } = startBusy();
+  assert.equal(store.scope.runs!.hasUnsent, false);
+  for (const line of ["set a 1", "set b 2"]) store.start(requestOf(line));
+  assert.equal(store.scope.runs!.hasUnsent, true);
+  store.queue.isClosed = true;
+  await model.untilQuiet();
+  await model.answer(UNKNOWN);
+  assert.deepEqual([store.results, model.isIdle], [[IN_DOUBT, IN_DOUBT], true]);
+});
+
 test("rule R6: a run of the client has one bucket, and no write after a first read", async () => {
   const { model, store } = startBusy();
   for (const line of ["get a", "get b", "set c 1"]) store.start(requestOf(line));
@@ -278,4 +317,44 @@ test("client calls: the time that a call has waited for its place counts toward 
   await model.serve();
   const { timeoutMs, call } = model.open[0]!.request;
   assert.deepEqual([Math.round(timeoutMs / 1_000), call?.isResent], [3, false]);
+  await store.send("set c 3");
+  await model.serve();
+  assert.equal(model.open[0]!.request.timeoutMs, 0);
+});
+
+test("client calls: a conflict is an error unless the caller takes it as a result", async () => {
+  const { model, store } = start();
+  await store.send("set a 1");
+  await model.answer(CONFLICT);
+  assert.deepEqual(store.results, ["-CONFLICT"]);
+});
+
+test("client calls: a resend whose timer fires after the deadline leaves the outcome unknown", async () => {
+  const { model, store } = start();
+  store.start({ ...requestOf("set a 1"), timeoutMs: 5_000 });
+  await model.answer(UNKNOWN);
+  model.clock.now = () => 5_000;
+  await model.serveAll();
+  assert.deepEqual([callIdsOf(model), store.results], ["a", [IN_DOUBT]]);
+});
+
+test("client calls: a callback that may run again can make no call of a store", () => {
+  const { model, store } = start();
+  const request = requestOf("set a 1");
+  assert.throws(() => runUpdateCallback(() => store.start(request)), { code: "INVALID_ARGUMENT" });
+  // A gateway has no queue, and may run in the same process.
+  const gateway = { backend: model, retryBudget: store.scope.retryBudget, isClosed: false };
+  const handler = { read: () => 0, resolve: () => {}, reject: () => {} };
+  runUpdateCallback(() => new Call(gateway, request, {}, handler).start());
+  assert.deepEqual(model.texts, ["set a 1"]);
+});
+
+test("client runs: a call that must go alone does not wait for a run that has its key", async () => {
+  const { model, store } = startBusy();
+  await store.send("set a 1", "set b 2");
+  const handler = { read: () => 0, resolve: () => {}, reject: () => {} };
+  const call = new Call(store.scope, requestOf("get a"), {}, handler);
+  call.goesAlone = true;
+  call.start();
+  assert.deepEqual(model.openTexts, ["set a 1, set b 2", "get a"]);
 });

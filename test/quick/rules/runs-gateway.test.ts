@@ -6,6 +6,7 @@ import { keyOf } from "#src/core/model/keys/key.ts";
 import { failed, type FailureCode } from "#src/core/protocol/outcomes.ts";
 import type { RunClient } from "#src/core/protocol/request-client.ts";
 import { RUN_BYTES_MAX, RUN_COMMANDS_MAX } from "#src/core/protocol/run.ts";
+import { CommandOrder } from "#src/gateway/redis/session/command-order.ts";
 import { controlSlices, VirtualGateway } from "../../support/redis/virtual-gateway.ts";
 import {
   batchOf,
@@ -153,7 +154,7 @@ test("redis runs: a run stays within its limits, and grows again after a partial
   assert.deepEqual(await lengthsOf(times(RUN_COMMANDS_MAX + 1, () => "DEL a")), [256, 1]);
   assert.deepEqual(await lengthsOf([`SET a ${half}`, `SET a ${half}`, "DEL a"]), [2, 1]);
   assert.deepEqual(await lengthsOf(times(33, () => "SCRIPT_RO 1 b")), [32, 1]);
-  assert.deepEqual(await lengthsOf(times(2, () => `MSET c ${half} d ${half}`)), [1, 1]);
+  assert.deepEqual(await lengthsOf(times(2, () => `MSET c ${half} d ${half} e ${half}`)), [1, 1]);
   assert.deepEqual(await lengthsOf(times(3, () => `SCRIPT_RO 1 b ${half.slice(99)}`)), [2, 1]);
   assert.deepEqual(
     await lengthsOf(
@@ -224,7 +225,8 @@ test("rule R4: a program that needs its source or more time is a new call, and k
   await model.serveAll();
   assert.deepEqual(client.replies, [["1"], "-ERR", 2]);
   await client.send("GRAMME.OPTIONS timeoutms 5000", "SCRIPT 1 a 4");
-  assert.deepEqual(await next("needs-time"), ["[script a 4]", 0, 2_500, 5_000]);
+  assert.deepEqual(await next("needs-sources"), ["[script a 4]", 1, 0, 5_000]);
+  assert.deepEqual(await next("needs-time"), ["[script a 4]", 1, 2_500, 5_000]);
 });
 
 test("redis runs: a refusal fails the commands that it concerns, and the others go on in order", async (t) => {
@@ -326,24 +328,26 @@ test("rule R12: in a Dynamo bucket, only reads and the commands of other slots a
   assert.deepEqual(client.replies, ["OK", null, null, null, "OK", "OK", "OK"]);
 });
 
+// In these two, `b` is not the first key of its run, because a command would then join that run's
+// queue as the client of a hot key does.
 test("rule R13: after a move into a group, a command of several keys does not overtake a write", async (t) => {
   const { model, client } = await start(t, SHARDED);
-  await client.send("SET b 1");
+  await client.send("SET f 0", "SET b 1");
   model.setBuckets({});
   await client.send("MGET a b", "SET a 2", "SET b 3");
   await model.serveAll();
-  assert.deepEqual(client.replies, ["OK", [null, "1"], "OK", "OK"]);
-  assert.deepEqual(model.texts, ["set b 1", "[mget a b]", "set a 2, set b 3"]);
+  assert.deepEqual(client.replies, ["OK", "OK", [null, "1"], "OK", "OK"]);
+  assert.deepEqual(model.texts.slice(-2), ["[mget a b]", "set a 2, set b 3"]);
 });
 
 test("rule R13: the later request of a command joins the queue that its key had before a move", async (t) => {
   const { model, client } = await start(t, SHARDED);
-  await client.send("SET b 1", "MSET a 2 b 2 a 2");
+  await client.send("SET f 0", "SET b 1", "MSET a 2 b 2 a 2");
   model.setBuckets({});
   await model.serve(1, model.open[1]);
-  assert.deepEqual(model.openTexts, ["set b 1"]);
+  assert.deepEqual(model.openTexts, ["set f 0, set b 1"]);
   await model.serveAll();
-  assert.deepEqual(client.replies, ["OK", "OK"]);
+  assert.deepEqual(client.replies, ["OK", "OK", "OK"]);
 });
 
 test("rule R14: all later commands wait for a write of several requests", async (t) => {
@@ -414,6 +418,22 @@ test("rule R15: later commands wait for a block, also in other partitions", asyn
   assert.deepEqual(client.replies, ["OK", "OK", "QUEUED", "QUEUED", [1, "OK"], null]);
 });
 
+test("rule R15: no read starts beside an exclusive command that only reads", async (t) => {
+  const { gateway, client } = await start(t);
+  const order = new CommandOrder(client.session.runs);
+  const [keys, get] = ["keys", "get"].map((name) => gateway.state.commands.named(name)!);
+  order.tryStart({ command: keys!, args: [] }, true);
+  order.onPending(keys!);
+  assert.equal(order.tryStart({ command: get!, args: [] }, false), false);
+});
+
+test("rule R16: the commands behind a suppressed reply start, although nothing is written", async (t) => {
+  const { model, client } = await start(t);
+  await client.send("CLIENT REPLY OFF", "SET a 1", "SELECT 0", "CLIENT REPLY ON", "GET a");
+  await model.serveAll();
+  assert.deepEqual(client.replies, ["OK", "1"]);
+});
+
 test("rule R16: replies keep the order of their commands, whichever partition answers first", async (t) => {
   const { model, client } = await start(t, SHARDED);
   await client.send("APPEND a 1", "ECHO x", "APPEND b 22", "NONSENSE", "SCRIPT 1 c 3");
@@ -450,13 +470,16 @@ test("rule R17: a closed connection drops the commands behind its waiting progra
 });
 
 test("rule R17: a command that goes on after its connection has closed does not pass a dropped program", async (t) => {
-  const { model, client } = await start(t, SHARDED);
-  await client.send("SET b 1", "SCRIPT 1 b 2", "MSET a 3 b 3 a 3");
-  client.socket.destroy();
-  await model.untilQuiet();
-  await model.serve();
-  await model.serveAll();
-  assert.deepEqual(model.texts, ["set b 1", "set a 3"]);
+  for (const first of [0, 1]) {
+    const { model, gateway, client } = await start(t, SHARDED);
+    await client.send("SET b 1", "SCRIPT 1 b 2", "MSET a 3 b 3 a 3");
+    client.socket.destroy();
+    await model.untilQuiet();
+    await model.serve(1, model.open[first]);
+    await model.serveAll();
+    assert.deepEqual(model.texts, ["set b 1", "set a 3"]);
+    assert.equal(gateway.state.stats.errorCount, 2, "both commands have ended");
+  }
 });
 
 test("rule R18: scripts with an unknown outcome close the connection, and its unsent scripts never run", async (t) => {
@@ -488,6 +511,16 @@ test("rule R18: the connection stays open if another command would lose its repl
   await model.serve();
   await model.answer(settled(UNKNOWN));
   assert.ok(client.socket.writable, "the first reply has not left the gateway");
+});
+
+test("rule R18: a script whose unknown outcome was reported does not count for a later one", async (t) => {
+  const { model, client } = await start(t);
+  for (let round = 0; round < 2; round++) {
+    await client.send("SCRIPT 1 a 1", "APPEND b 2");
+    await model.answer(settled(UNKNOWN));
+    await model.serveAll();
+  }
+  assert.deepEqual(client.replies, [IN_DOUBT, 1, IN_DOUBT, 2]);
 });
 
 test("rule R18: a block with an unknown outcome ends the connection, and no later command starts", async (t) => {

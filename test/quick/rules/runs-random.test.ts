@@ -205,7 +205,7 @@ async function runPipelines(random: Random, faultRate: number, moves: boolean): 
     return { client: gateway.connect(), pipeline: [] as Sent[], bucket: "db0" };
   });
   const total = 80;
-  let movesLeft = moves ? 3 : 0;
+  let movesLeft = moves ? random.pick([3, 30]) : 0;
   for (let count = 0, steps = 0; ; steps++) {
     assert.ok(steps < STEPS_MAX, "the commands never end");
     const connection = random.pick(connections);
@@ -227,7 +227,7 @@ async function runPipelines(random: Random, faultRate: number, moves: boolean): 
         pipeline.push({ ...drawn, bucket: connection.bucket, layout });
       }
       client.write(...pipeline.slice(from).flatMap(({ lines }) => lines));
-    } else if (movesLeft > 0 && random.chance(0.04)) {
+    } else if (movesLeft > 0 && random.chance(0.08)) {
       // A move between a group and shards changes the queues, so most changes are of that kind.
       model.setBuckets(bucketsWith(random.pick([...KINDS, ...KINDS.slice(0, 2)])));
       movesLeft--;

@@ -7,6 +7,7 @@ import { RequestTable } from "#src/client/remote/request-table.ts";
 import { newCallId } from "#src/core/protocol/call-id.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { callerOf } from "#src/net/auth/token.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
 import { NO_QUORUM, settled, UNKNOWN } from "../../support/scenarios/model-server.ts";
 import { requestOf } from "../../support/scenarios/model-store.ts";
@@ -173,15 +174,42 @@ test("rule R3: a write that times out or is closed has an unknown outcome if a n
   }
 });
 
-test("resends: a waiting write is taken once, and a canceled one is neither sent nor answered", (t) => {
+test("resends: a waiting write is taken once, and a canceled one is forgotten", (t) => {
   const { table, pending, leave, respond } = start(t, PUT);
   table.wait(pending);
   assert.deepEqual([table.takeWaiting().length, table.takeWaiting().length], [1, 0]);
   leave();
+  respond(0, NO_QUORUM);
   table.wait(pending);
   table.cancel(pending.id);
-  respond(1, STORED);
   assert.deepEqual([table.waitingCount, table.isEmpty], [0, true]);
+});
+
+test("rule R1: every message of a call names the caller of the client's token", (t) => {
+  const { messages, leave } = start(t, PUT, { token: `gramme_shop_${"x".repeat(43)}` });
+  leave();
+  assert.deepEqual(
+    messages.map(({ call }) => call!.caller),
+    [callerOf("shop"), callerOf("shop")],
+  );
+});
+
+test("resends: a resent write that cannot be encoded fails, and its outcome stays unknown", (t) => {
+  const { table, pending, outcomes } = start(t, PUT);
+  table.prepareResend(pending);
+  const broken = { send: () => assert.fail("too large") } as unknown as Connection;
+  assert.equal(table.send(pending, broken, 0), false);
+  assert.deepEqual(outcomes(), ["OUTCOME_UNKNOWN"]);
+});
+
+test("resends: a run is refused before it is sent if any of its values is too large", (t) => {
+  const { table } = start(t, GET, { valueBytesMax: 1 });
+  const large = requestOf("set b 22");
+  const requests = [PUT, large, { ...PUT, later: [large, PUT] }];
+  assert.deepEqual(
+    requests.map((request) => table.rejection(request)?.kind),
+    [undefined, "failed", "failed"],
+  );
 });
 
 test("resends: a resent read takes the first result, and ignores the failure of an earlier message", (t) => {
@@ -193,4 +221,28 @@ test("resends: a resent read takes the first result, and ignores the failure of 
   respond(1, STORED);
   respond(2, NO_QUORUM);
   assert.deepEqual(outcomes(), ["stored"]);
+});
+
+test("resends: a request has one outcome, whether its response or its deadline comes first", (t) => {
+  for (const [steps, expected] of [
+    [["respond", "tick", "expire"], "QUORUM_NOT_MET"],
+    [["tick", "respond", "expire"], "QUORUM_NOT_MET"],
+    [["tick", "expire", "respond"], "OUTCOME_UNKNOWN"],
+  ] as const) {
+    const { table, respond, outcomes } = start(t, PUT);
+    for (const step of steps) {
+      if (step === "respond") respond(0, NO_QUORUM);
+      else if (step === "tick") table.onTickEnd();
+      else table.wheel.advance(performance.now() + 60_000);
+    }
+    assert.deepEqual(outcomes(), [expected]);
+  }
+});
+
+test("rule R3: a write that waits for its first message after a refusal is not sent again", (t) => {
+  const { messages, leave, respond, lose } = start(t, PUT);
+  leave();
+  respond(1, FORBIDDEN);
+  lose(1, { hasClosed: true });
+  assert.equal(messages.length, 2);
 });

@@ -31,7 +31,7 @@ import {
 import type { Task } from "#src/gateway/redis/tasks/task.ts";
 
 export const UNKNOWN: CallFailure = failed("OUTCOME_UNKNOWN", "the response was lost");
-export const NO_QUORUM: CallFailure = failed("QUORUM_NOT_MET", "too few replicas");
+export const NO_QUORUM: CallFailure = failed("QUORUM_NOT_MET", "too few", { needed: 2, got: 1 });
 /** An `APPEND` to a key with this suffix fails with `WRONG_TYPE`. */
 export const LIST_SUFFIX = "list";
 /** A script whose argument starts with this aborts its transaction. */

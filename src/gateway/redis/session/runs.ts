@@ -162,7 +162,6 @@ export class Runs {
    * requests stay, because they may complete a command, such as the release of a popped element.
    */
   cancelPrograms(): void {
-    this.flush();
     const members = [...this.#members.entries.values()];
     const waiters = members.flatMap((member) => member.queue.cutAtFirstProgram(member));
     for (const waiter of waiters) fail(waiter, new CommandFailure(CLOSED));
@@ -279,8 +278,8 @@ class RunQueue {
     const later = run.length === 1 ? undefined : run.slice(1).map(({ request }) => request);
     const resolve = (done: SuccessOutcome): void => {
       const outcomes = laterOutcomesOf(done);
-      // Rule R5: The commands with an outcome have run, and the others have had no effect.
       const count = Math.min(run.length, 1 + outcomes.length);
+      // Rule R5: The commands with an outcome have run, and the others have had no effect.
       this.#putBack(run, count);
       for (let at = 0; at < count; at++) {
         const [waiter, outcome] = [run[at]!, at === 0 ? done : outcomes[at - 1]!];
