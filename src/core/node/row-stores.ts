@@ -67,7 +67,10 @@ export function antiEntropyStore(node: StoreDeps): AntiEntropyStore {
     load: node.loader.load,
     digest: (partition, key) => node.replica.digest(partition, key),
     record: (partition, key) => node.replica.recordBytes(partition, key),
-    storeBlock: (block, done) => storeBlock(node, block, false, done),
+    storeBlock: (block, done) => {
+      const others = block.filter((row) => !repairByRead(node, row));
+      storeBlock(node, others, false, done);
+    },
     tree: (partition) => rows.tree(partition),
     hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
     scanLeaves: (partition, leaves, from, limit) => {
@@ -79,6 +82,24 @@ export function antiEntropyStore(node: StoreDeps): AntiEntropyStore {
       };
     },
   };
+}
+
+/**
+ * Starts a read that repairs a damaged row of a Dynamo bucket, and returns whether it has done so.
+ * While a replica is down, the copy of a single peer is better than none, as in a refill.
+ */
+function repairByRead(node: StoreDeps, { partition, key }: AddressedRecord): boolean {
+  const { layout, coordinator } = node;
+  if (!node.deps.rows.hasDamagedRows(partition) || keyKindOf(key) === "chunk") return false;
+  if (node.replica.recordBytes(partition, key) !== DAMAGED) return false;
+  if (layout.catalogue.rulesOf(key).isLinearizable) return false;
+  const isReached = (id: NodeId): boolean =>
+    id === coordinator.self || coordinator.liveness.isConnected(id);
+  if (!layout.owners(partition).every(isReached)) return false;
+  // Rule A20: The peer may have missed an acknowledged write, and the row would count again.
+  const request = clientRequest({ operation: "get", key, r: "all", wallMs: node.wall.ms });
+  coordinator.requestInternal(node.now, request, { context: undefined, onOutcome: () => {} });
+  return true;
 }
 
 /** Expired values are collected only after this time, so that writes in flight arrive first. */
