@@ -93,7 +93,10 @@ async function testTarget(target: Target): Promise<void> {
   const runners = Array.from({ length: Number(options.jobs) }, () => new Runner(setup));
   try {
     const { tests, invalid } = await measureTests(runners[0]!, files);
-    const mutants = all.filter(({ id }) => !invalid.has(id));
+    const mutants = all.filter(({ id, path, name }) => {
+      const isOther = target.otherFunctions?.[path]?.some((each) => name.startsWith(`${each}: `));
+      return !invalid.has(id) && isOther !== true;
+    });
     await testMutants(runners, mutants, tests);
     for (const path of sources) judgeSurvivors(path, mutants, tests);
     judgeRules(mutants);

@@ -7,6 +7,8 @@ export interface Target {
   /** Each entry selects the files whose path starts with it. */
   readonly sources: readonly string[];
   readonly tests: readonly string[];
+  /** The functions, by path, that belong to other protocols, or that only set timers or report. */
+  readonly otherFunctions?: Readonly<Record<string, readonly string[]>>;
 }
 
 export const TARGETS: readonly Target[] = [
@@ -53,6 +55,71 @@ export const TARGETS: readonly Target[] = [
       "src/core/cluster/startup/restore-check.test.ts",
       "test/quick/rules/gc-rounds.test.ts",
     ],
+  },
+  {
+    sources: [
+      "src/core/dynamo/get.ts",
+      "src/core/dynamo/put.ts",
+      "src/core/dynamo/session-read.ts",
+      "src/core/dynamo/write",
+      "src/core/plans/plain-put.ts",
+      "src/core/quorum/fallback-selector.ts",
+      "src/core/quorum/quorum.ts",
+      "src/core/quorum/replica-set.ts",
+      "src/core/quorum/reads/quorum-read.ts",
+      "src/core/quorum/reads/read-operation.ts",
+      "src/core/quorum/reads/record-read.ts",
+      "src/core/quorum/reads/search.ts",
+      "src/core/node/replica-handler.ts",
+      "src/core/replica/replica.ts",
+      "src/core/replica/unpersisted-dots.ts",
+    ],
+    tests: [
+      "src/core/quorum/",
+      "src/core/replica/replica.test.ts",
+      "src/core/replica/unpersisted-dots.test.ts",
+      "test/quick/replication/fallbacks",
+      "test/quick/replication/get",
+      "test/quick/replication/node",
+      "test/quick/replication/read-repair",
+      "test/quick/replication/session",
+      "test/quick/replication/sloppy-quorums",
+      "test/quick/rules/delete-search",
+      "test/quick/rules/dynamo-plans",
+      "test/quick/rules/dynamo-reads",
+      "test/quick/rules/dynamo-writes",
+    ],
+    otherFunctions: {
+      "src/core/dynamo/put.ts": ["overdue", "unacknowledged", "abandonPending"],
+      "src/core/dynamo/session-read.ts": ["abandonPending", "#onReply", "#isAwaited", "#isSelf"],
+      "src/core/dynamo/write-sender.ts": [
+        ...["abandonPending", "onResponse", "#stamp"],
+        ...["fallbackAt", "lingersUntil", "#isOverdue"],
+      ],
+      "src/core/quorum/quorum.ts": ["formatImpossibleRead", "readFailureCounts", "#leastAvailable"],
+      "src/core/quorum/reads/quorum-read.ts": [
+        ...["hedge", "pendingP95Ms", "#emitHedgeWon", "overdue", "abandonPending"],
+        ...["#onReply", "#queriedAtOf"],
+      ],
+      "src/core/quorum/reads/read-operation.ts": [
+        ...["#awaitReplicas", "onSpeculationDue", "#scheduleRefillRetry", "abandonPending"],
+      ],
+      "src/core/node/replica-handler.ts": ["onRangeRead", "onIndexRead", "payloadBytes"],
+      "src/core/replica/replica.ts": [
+        // Commit logs
+        ...["journalChosen", "storeDirect", "storeChosen", "mergeChosen", "#mergeChosenRow"],
+        // Journals
+        ...["isJournaled", "#entryOf", "#entryOfRows", "#entryOfCommit"],
+        // Streams and moves
+        ...["receiveBlock", "storeBlock", "#persistPlain", "storeCopy", "erase"],
+        // Tombstone GC
+        ...["collect", "rowWithDigest", "#prune"],
+        // Ranges and large collections
+        ...["page", "storedRow", "#isNewChunk", "reportDamage"],
+        // The report of damaged rows
+        ...["add", "list"],
+      ],
+    },
   },
   {
     sources: [

@@ -19,6 +19,8 @@ const OTHERS = ["p", "q", "r", "s"];
 interface Faults {
   readonly degraded?: readonly NodeId[];
   readonly suspects?: readonly NodeId[];
+  /** A node that is a replica for the request, but no longer in the layout's list of owners. */
+  readonly formerReplica?: NodeId;
   readonly zones?: Readonly<Record<string, string>>;
 }
 
@@ -28,7 +30,7 @@ class Fixture {
   readonly order: readonly NodeId[];
   readonly fallbackSelector: FallbackSelector;
 
-  constructor({ degraded = [], suspects = [], zones = {} }: Faults = {}) {
+  constructor({ degraded = [], suspects = [], zones = {}, formerReplica }: Faults = {}) {
     const ids = [...OWNERS, ...OTHERS].map(nodeId);
     const layout = new Layout({
       epoch: 1,
@@ -49,7 +51,8 @@ class Fixture {
     this.order = fallbacks.of(layout, 0);
     const effects = { emit: () => {} };
     const env = { fallbacks, liveness: this.reach, layout: () => layout, effects };
-    const admitted = { rowId: { partition: 0, key: KEY }, writeReplicas: layout.owners(0) };
+    const writeReplicas = layout.owners(0).concat(formerReplica ?? []);
+    const admitted = { rowId: { partition: 0, key: KEY }, writeReplicas };
     this.fallbackSelector = new FallbackSelector(
       env as unknown as CoordinatorEnv,
       admitted as unknown as AdmittedRequest,
@@ -86,6 +89,11 @@ test("fallbacks: a read follows the shared order, regardless of node health", ()
     order.map(() => fallbackSelector.nextInOrder(2)),
     order,
   );
+});
+
+test("rule D15: no node is chosen twice, and none that is a replica for the request", () => {
+  const { chosen } = new Fixture({ formerReplica: SECOND });
+  assert.deepEqual(chosen, [FIRST, THIRD, FOURTH, undefined]);
 });
 
 test("fallbacks: a late acknowledgment still counts for its replica, once", () => {

@@ -21,7 +21,8 @@ function layoutOf(owners: string, next = ""): Layout {
   const tableOf = (names: string) => {
     const row = Array.from(names, (name) => ids.indexOf(name));
     const ownerIndexes = Uint16Array.from(Array.from({ length: PARTITIONS }, () => row).flat());
-    return { strategy: "by-hand", replicas: names.length / (hasRegions ? 2 : 1), ownerIndexes };
+    const replicas = names.replaceAll(/[m-z]/g, "").length;
+    return { strategy: "by-hand", replicas, ownerIndexes };
   };
   const nodes = ids.map((id) => {
     const region = hasRegions ? (id < "m" ? "eu" : "us") : undefined;
@@ -29,14 +30,16 @@ function layoutOf(owners: string, next = ""): Layout {
   });
   const stages = new Uint8Array(PARTITIONS).fill(TRANSFERRING);
   const progress = { id: 1, stages, amendedMoves: new Map(), isPaused: false };
-  const members = { leaving: [], joining: [], lost: [] };
+  const joining = ids.filter((id) => !owners.includes(id)).map((id) => nodeId(id));
+  const members = { leaving: [], joining, lost: [] };
   const change = next === "" ? undefined : { ...tableOf(next), ...progress, ...members };
   const header = { epoch: 1, clusterId: "t", partitionCount: PARTITIONS, nodes };
   return new Layout({ ...header, ...tableOf(owners), change });
 }
 
-function setsAt(self: string, config = DEFAULT_CONFIG): ReplicaSets {
-  const liveness = { isConnected: () => true, isResponsive: () => true } as unknown as Liveness;
+function setsAt(self: string, config = DEFAULT_CONFIG, down = ""): ReplicaSets {
+  const isUp = (id: string): boolean => !down.includes(id);
+  const liveness = { isConnected: isUp, isResponsive: isUp } as unknown as Liveness;
   return new ReplicaSets({ config, self: nodeId(self), liveness });
 }
 
@@ -122,4 +125,26 @@ test("rule D16: a write has one quorum for each set of owners and each region of
   }
   const config = { ...DEFAULT_CONFIG, r: local, w: each };
   assert.equal(resolve(setsAt("m", config), regions, {}), "R 2/1 mno:2/1 W 4/2 abc:2/1 mno:2/1");
+});
+
+test("replica sets: a local level needs a local coordinator, but a put without one may leave", () => {
+  const layout = layoutOf("abcmno", "abdmno");
+  const [local, all] = [0b111, 0b111111];
+  for (const [self, down, options, expected] of [
+    ["a", "abc", { r: "local-one" }, local],
+    ["a", "", { r: "each-quorum" }, all],
+    ["d", "abc", { w: "local-one" }, local],
+    ["d", "ab", { r: "local-one" }, local],
+    ["d", "abc", { r: "local-one" }, all],
+    ["d", "abc", { r: "local-one", operation: "delete" }, local],
+  ] as const) {
+    const request = clientRequest({ operation: "put", key: keyOf("default", "k"), ...options });
+    const set = setsAt(self, DEFAULT_CONFIG, down).of(layout, 0, request, SLOPPY);
+    assert.equal("kind" in set ? set.code : set.regions?.coordinators, expected);
+  }
+});
+
+test("replica sets: a local level fails in a region that has no replicas yet", () => {
+  const layout = layoutOf("abc", "abcmno");
+  assert.equal(resolve(setsAt("m"), layout, { w: "local-quorum" }), "QUORUM_NOT_MET");
 });

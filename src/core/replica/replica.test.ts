@@ -37,6 +37,13 @@ class Fixture {
   replica!: Replica;
   isFull = false;
   rejections = 0;
+  isJournaled = false;
+  rowsAnnounced = 0;
+  damageReports = 0;
+  /** The row as the last call of `onWritten` has reported it. */
+  lastWritten: RowRead = undefined;
+  /** The journal entries, and the calls of `onOwnWrite` and `onRowLost`. */
+  readonly calls: string[] = [];
   readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
   readonly completions = new Completions();
@@ -55,7 +62,7 @@ class Fixture {
       emit: (event) => void this.events.push(event),
       contact: () => assert.fail("unexpected contact"),
       persist: (writes, token) => {
-        assert.equal(writes.length, 1);
+        assert.ok(writes.every(({ canUseReserve }) => canUseReserve !== true));
         assert.equal(writes[0]!.partition, ROW_ID.partition);
         if (!this.isFull) this.row = writes[0]!.row;
         this.tokens.push(token);
@@ -65,15 +72,30 @@ class Fixture {
     this.replica = new Replica({
       completions: this.completions,
       onRejected: () => this.rejections++,
-      journals: NO_JOURNALS,
+      onOwnWrite: () => void this.calls.push("own write"),
+      onDamaged: () => void this.damageReports++,
+      onRowLost: () => void this.calls.push("row lost"),
+      journals: {
+        ...NO_JOURNALS,
+        covers: () => this.isJournaled,
+        persist: (_effects, writes, token) => {
+          this.calls.push("journal entry");
+          return effects.persist(writes, token);
+        },
+      },
       recordBytesMax: 100,
       hasLostKeys: () => false,
       identity: SELF,
       epochs: lease,
       rows: { get: () => this.row, range: () => [] },
       effects,
-      onRow: () => {},
-      onWritten: () => {},
+      onRow: (_rowId, before) => {
+        assert.equal(before, this.row);
+        this.rowsAnnounced++;
+      },
+      onWritten: (_rowId, _before, after) => {
+        this.lastWritten = after;
+      },
       acknowledger: { onStored: (_now, to, id, result) => void this.acks.push([to, id, result]) },
     });
   }
@@ -263,7 +285,7 @@ test("replica: without a leased epoch, dots and merges that need one are rejecte
   const ahead = encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5)));
   assert.equal(fixture.replica.nextDot(KEY, fixture.loaded(), undefined), undefined);
   assert.equal(fixture.replica.apply(ROW_ID, ahead.record, WAITER), "epochs-exhausted");
-  fixture.replica.repair(ROW_ID, ahead);
+  assert.equal(fixture.replica.repair(ROW_ID, ahead), false);
   assert.equal(fixture.row, undefined);
   assert.equal(fixture.replica.apply(ROW_ID, peerDelta(1), WAITER), undefined);
   lease.extend(10);
@@ -405,9 +427,10 @@ test("rule D3: each dot that a full disk rejects is followed by a later one", ()
   assert.equal(fixture.overwrite(), undefined);
   assert.deepEqual(fixture.put(), dot(1, 3));
   fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
-  fixture.isFull = false;
   // This write of a peer has not seen the rejected dots.
   const delta = putDelta(decodeRow(before as Uint8Array)!.record.context, peerDelta(1).dots[0]!);
+  fixture.replica.receiveRows(3, [{ key: KEY, delta: encodeRecord(delta) }], WAITER);
+  fixture.isFull = false;
   fixture.replica.receive(ROW_ID, encodeRecord(delta), WAITER);
   fixture.completions.deliver(0, fixture.tokens.at(-1)!, "durable");
   assert.deepEqual([fixture.put(), fixture.replica.wasRejected], [dot(1, 4), false]);
@@ -432,6 +455,123 @@ test("rule D9: a write of a peer does not replace a damaged row, even if it coul
   assert.equal(fixture.replica.receiveRows(3, [{ key: KEY, delta }], WAITER), "damaged");
   assert.equal(fixture.replica.storeIfNew(ROW_ID, delta), false);
   assert.deepEqual([fixture.row, fixture.tokens], [DAMAGED, []]);
+});
+
+test("rule D3: a rejected write of several rows keeps the dot of each, until they are durable", () => {
+  const fixture = new Fixture();
+  const keys = [KEY, keyOf("b", "other")];
+  const store = (n: number, result: DiskWriteResult): unknown[] => {
+    const changes = keys.map((key, at) => {
+      return { key, delta: putDelta(EMPTY_CONTEXT, ownDot(50 + at, n)), isMinted: true };
+    });
+    fixture.isFull = result === "full";
+    fixture.replica.storeRows(ROW_ID.partition, changes, WAITER);
+    fixture.completions.deliver(0, fixture.tokens.at(-1)!, result);
+    return keys.map((key) => fixture.replica.nextDot(key, EMPTY_ROW, undefined));
+  };
+  assert.deepEqual(store(1, "full"), [dot(50, 2), dot(51, 2)]);
+  assert.deepEqual(fixture.calls, []);
+  assert.deepEqual(store(2, "durable"), [dot(1, 1), dot(2, 1)]);
+  assert.deepEqual(fixture.calls, ["own write", "own write"]);
+});
+
+test("rule D6: an overwrite is not stored if its row has changed since it was planned", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  const put = { value: Uint8Array.of(7), ttlMs: 0, wallMs: 1 };
+  const overwrite = fixture.replica.planOverwrite(ROW_ID, put)!;
+  fixture.replica.receive(ROW_ID, encodeRecord(peerDelta(1)), WAITER);
+  assert.equal(fixture.replica.storeOverwrite(ROW_ID, overwrite, WAITER), false);
+  assert.equal(fixture.stored.record.dots.length, 2);
+});
+
+test("replica: the delta for the other replicas includes the base of its change", () => {
+  const fixture = new Fixture();
+  const [base, delta] = [peerDelta(1), putDelta(EMPTY_CONTEXT, ownDot(1, 1))];
+  const sent = fixture.replica.storeRows(3, [{ key: KEY, delta, base, isMinted: true }], WAITER);
+  assert.deepEqual(sent, [{ key: KEY, delta: encodeRecord(base.join(delta)) }]);
+  const rows = [{ key: KEY, delta: Uint8Array.of(9) }];
+  assert.equal(fixture.replica.receiveRows(3, rows, WAITER), "malformed");
+});
+
+test("replica: a record that the caller knows hides neither a reservation nor damage", () => {
+  const fixture = new Fixture();
+  const record = putDelta(EMPTY_CONTEXT, ownDot(1, 1));
+  fixture.row = encodeRow(5, record);
+  assert.deepEqual(fixture.replica.load(3, KEY, record), { reservedEpoch: 5, record });
+  fixture.row = DAMAGED;
+  assert.equal(fixture.replica.load(3, KEY, record), DAMAGED);
+  assert.deepEqual(
+    [fixture.damageReports, fixture.replica.damagedRows.list(() => true)],
+    [1, [ROW_ID]],
+  );
+});
+
+test("replica: a direct waiter is called only for a durable write", () => {
+  for (const result of ["durable", "full"] as const) {
+    const fixture = new Fixture();
+    let calls = 0;
+    fixture.replica.apply(ROW_ID, peerDelta(1), { onDurable: () => void calls++ });
+    fixture.completions.deliver(0, fixture.tokens[0]!, result);
+    assert.deepEqual([calls, fixture.acks], [result === "durable" ? 1 : 0, []]);
+  }
+});
+
+test("replica: a repair gets a journal entry, unless it is the transfer of a new row", () => {
+  for (const isTransfer of [undefined, true]) {
+    const [decoded, undecoded] = [new Fixture(), new Fixture()];
+    decoded.isJournaled = undecoded.isJournaled = true;
+    assert.ok(decoded.replica.repair(ROW_ID, encoded(peerDelta(1)), isTransfer));
+    assert.ok(undecoded.replica.storeIfNew(ROW_ID, encodeRecord(peerDelta(1)), isTransfer));
+    const expected = isTransfer === true ? [] : ["journal entry"];
+    assert.deepEqual([decoded.calls, undecoded.calls], [expected, expected]);
+    decoded.replica.repair(ROW_ID, encoded(peerDelta(2)), isTransfer);
+    assert.deepEqual(decoded.calls, [...expected, "journal entry"]);
+  }
+});
+
+test("replica: only the repair of a damaged row that lacks a log entry is reported as a loss", () => {
+  const fixture = new Fixture();
+  const repairDamaged = (): void => {
+    fixture.row = DAMAGED;
+    fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  };
+  repairDamaged();
+  fixture.row = DAMAGED;
+  fixture.replica.mergeChosen(3, [{ key: KEY, delta: encodeRecord(peerDelta(2)) }], false);
+  fixture.row = undefined;
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  assert.deepEqual(fixture.calls, []);
+  repairDamaged();
+  assert.deepEqual(fixture.calls, ["row lost"]);
+});
+
+test("replica: after each write, it reports the row that the disk has", () => {
+  const fixture = new Fixture();
+  const writes = [
+    () => fixture.put(),
+    () => fixture.replica.apply(ROW_ID, peerDelta(fixture.tokens.length), WAITER),
+  ];
+  for (const isFull of [false, true]) {
+    for (const write of writes) {
+      fixture.isFull = isFull;
+      write();
+      assert.equal(fixture.lastWritten, fixture.row);
+    }
+  }
+  fixture.replica.erase(ROW_ID);
+  assert.deepEqual([fixture.rowsAnnounced, fixture.replica.rejectedCount], [5, 3]);
+});
+
+test("rule D1: a dot of a later epoch is ahead of the row, whatever its number is", () => {
+  const fixture = new Fixture();
+  const row = { reservedEpoch: 0, record: putDelta(EMPTY_CONTEXT, ownDot(7, 5)) };
+  const next = [6, 8].map((epoch) => {
+    return fixture.replica.nextDot(KEY, row, [
+      createEntry({ ...SELF, epoch }, epoch === 6 ? 9 : 1),
+    ]);
+  });
+  assert.deepEqual(next, [dot(7, 6), dot(1, 1)]);
 });
 
 function dot(epoch: number, n: number): { epoch: number; n: number } {

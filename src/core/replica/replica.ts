@@ -792,11 +792,11 @@ export class Replica {
   ): readonly MergedRow[] | RejectReason {
     const merged: MergedRow[] = [];
     let loadedBytes = 0;
+    // Rule D8: All rows are merged before any is stored, or repair would spread a part of a batch.
     for (const change of changes) {
       // The coordinator of a batch checks only its own rows, which may be much smaller than these.
       if (loadedBytes > this.#recordBytesMax) return "full";
       const row = this.#merge(partition, change);
-      // Rule D8: A part of an atomic batch would spread by repair without the rest.
       if (typeof row === "string") return row;
       if (typeof row.before === "object" && kindOf(change.key) === "tuple") {
         loadedBytes += recordBytesOf(row.before).length;

@@ -134,11 +134,12 @@ test("rule D42: a put that has its quorum gives a hint to a fallback for a silen
   assert.deepEqual(cluster.at("a").eventsOf("fallback-requested"), []);
   cluster.advance(20);
   const [first] = cluster.drop({ kind: "hint" });
+  assert.ok(first !== undefined, "no fallback has got a hint");
   cluster.runFor(220, "c");
   const holders = ["a", "x", "y"].filter((name) =>
     cluster.at(name).node.subsystems.handoff.recordOf(KEY),
   );
-  assert.deepEqual(holders, [first!.to === "x" ? "y" : "x"], "a silent fallback is replaced");
+  assert.deepEqual(holders, [first.to === "x" ? "y" : "x"], "a silent fallback is replaced");
 });
 
 test("search: a put without fallbacks stores its own hint only at its timeout", () => {

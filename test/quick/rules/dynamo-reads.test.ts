@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DRAINING, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
+import { rejected } from "#src/core/protocol/messages.ts";
 import { DynamoCluster, STRICT } from "../../support/scenarios/dynamo-cluster.ts";
 import { KEY, kindOrCode, textOf, valuesOf } from "../../support/scenarios/small-cluster.ts";
 
@@ -69,6 +70,7 @@ test("rule D14: a strict read counts no fallback, and a sloppy one needs a repli
   const strict = new DynamoCluster({ others: 2, ...STRICT });
   strict.isolate("bc");
   assert.equal(kindOrCode(strict.get("a")), "QUORUM_NOT_MET");
+  assert.deepEqual(strict.at("a").eventsOf("fallback-requested"), []);
   assert.equal(kindOrCode(strict.get("a", { pr: 1 })), "not-found");
   strict.at("a").damage(KEY);
   assert.equal(strict.get("a", { pr: 1 }).kind, "failed");
@@ -139,6 +141,68 @@ test("get: a fallback that is lost or returns a damaged hint does not count", ()
     }
     assert.equal(cluster.stateOf(id), "QUORUM_NOT_MET");
     assert.equal(cluster.at("a").node.openRequests, 0);
+  }
+});
+
+test("get: a duplicated response of a fallback counts once", () => {
+  const cluster = new DynamoCluster({ others: 2 });
+  cluster.isolate("bc");
+  const id = cluster.startGet("a", { r: 3 });
+  const [first, second] = cluster.runWithout({ to: "a" });
+  cluster.release([first!, first!]);
+  assert.equal(cluster.stateOf(id), "open");
+  cluster.release([second!]);
+  assert.equal(cluster.stateOf(id), "not-found");
+});
+
+test("get: a late damaged row does not keep later responses out of the result", () => {
+  const cluster = new DynamoCluster({ owners: 5 });
+  cluster.putOn("e", "x");
+  cluster.at("d").damage(KEY);
+  assert.deepEqual(valuesOf(cluster.get("a", { r: 4 })), ["x"]);
+  assert.equal(cluster.holdersOf("x"), "abcde");
+});
+
+test("read repair: a node can turn it off, except for damaged rows", () => {
+  const cluster = new DynamoCluster({ config: { readRepair: false } });
+  cluster.putOn("a", "x");
+  cluster.at("b").damage(KEY);
+  cluster.get("a");
+  assert.equal(cluster.holdersOf("x"), "ab");
+});
+
+test("rule D28: a replica that rejects a read for another reason does not count as damaged", () => {
+  const cluster = new DynamoCluster();
+  cluster.putOn("ab", "x");
+  cluster.at("a").damage(KEY);
+  cluster.startGet("a");
+  const [read] = cluster.runWithout({ to: "b" });
+  assert.ok(read?.message.kind === "read");
+  cluster.receive("b", "a", rejected(read.message.id, "not-owner", 1));
+  assert.ok(cluster.at("a").isDamaged(KEY));
+});
+
+test("rule D28: the repair after a late response leaves out a damaged row", () => {
+  const cluster = new DynamoCluster({ owners: 6 });
+  cluster.putOn("c", "late");
+  cluster.at("d").damage(KEY);
+  cluster.startGet("a", { r: 2 });
+  cluster.advance(20);
+  cluster.drop({ to: "e" });
+  cluster.drop({ to: "f" });
+  cluster.release(cluster.runWithout({ to: "c" }));
+  assert.deepEqual([cluster.holdersOf("late"), cluster.at("d").isDamaged(KEY)], ["abc", true]);
+});
+
+test("session: a read moves on when a replica is lost, or rejects it twice", () => {
+  for (const fault of ["lost", "damaged"]) {
+    const cluster = new DynamoCluster();
+    cluster.at("b").damage(KEY);
+    const id = cluster.startGet("a", SESSION);
+    if (fault === "lost") cluster.isolate("b");
+    else cluster.transit.push(...cluster.transit);
+    cluster.run();
+    assert.equal(cluster.stateOf(id), "not-found");
   }
 });
 
@@ -216,6 +280,7 @@ test("rule D28: with regions, a damaged row is repaired only from all other repl
 test("get: a local level asks and counts only the replicas of its region", () => {
   const cluster = DynamoCluster.withRegions(STRICT);
   const id = cluster.startGet("d", { r: "local-quorum" });
+  assert.equal(cluster.receivers({ kind: "read" }), "e");
   cluster.advance(100);
   assert.equal(cluster.receivers({ kind: "read" }), "ef");
   cluster.isolate("ef");

@@ -3,11 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createEntry, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
-import { sealContext } from "#src/core/model/causality/sealed-context.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { deleteDelta } from "#src/core/model/causality/record.ts";
+import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { tupleKeyOf } from "#src/core/model/keys/tuple.ts";
 import { DRAINING, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
+import { hello } from "#src/core/protocol/messages.ts";
 import { DynamoCluster, STRICT } from "../../support/scenarios/dynamo-cluster.ts";
 import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 import { KEY, kindOrCode, SECRET, valuesOf } from "../../support/scenarios/small-cluster.ts";
@@ -125,7 +128,8 @@ test("rule D10: a node in an earlier epoch serves a message only once it has the
   cluster.adopt(layout, "a");
   cluster.isolate("c");
   const ids = [cluster.startPut("a", "new", { w: 3 }), cluster.startGet("a", { r: 3 })];
-  assert.deepEqual(cluster.runWithout({ kind: "rejected" }, { kind: "layout-request" }).length, 2);
+  const responses = cluster.runWithout({ to: "a" }).map(({ message }) => message.kind);
+  assert.deepEqual(responses, ["layout-request", "layout-request"]);
   assert.deepEqual([cluster.holdersOf("new"), cluster.hints()], ["a", []]);
   cluster.adopt(layout, "bx");
   cluster.run();
@@ -133,6 +137,34 @@ test("rule D10: a node in an earlier epoch serves a message only once it has the
     ids.map((id) => cluster.stateOf(id)),
     ["stored", "found"],
   );
+});
+
+test("replica: a write, a hint or a repair of an expired GC epoch is not stored", () => {
+  const cluster = new DynamoCluster({ others: 1 });
+  cluster.putOn("a", "old");
+  cluster.startGet("a");
+  const messages = cluster.runWithout({ kind: "read-repair" });
+  cluster.isolate("c");
+  cluster.startPut("a", "new");
+  messages.push(...cluster.drop());
+  for (const name of "bx") cluster.receive("a", name, hello(1, 1, 5));
+  cluster.release(messages);
+  assert.deepEqual([messages.length, cluster.at("b").values()], [3, []]);
+  assert.deepEqual(cluster.at("x").eventsOf("hint-stored"), []);
+});
+
+test("replica: a repair says whether it has merged its record, and is no transfer", (t) => {
+  const { replicaHandler, replica, layout } = withEpochs(0).at("a").node.subsystems;
+  const { mock } = t.mock.method(replica, "repair");
+  const results = ["a", "b"].map((name) => {
+    const entry = createEntry({ high: name.charCodeAt(0), low: -1, epoch: 9 }, 1);
+    return replicaHandler.repair(
+      layout.partitioner.of(KEY),
+      KEY,
+      encodeRecord(deleteDelta([entry])),
+    );
+  });
+  assert.deepEqual([results, mock.calls[1]!.arguments[2]], [["rejected", "merged"], false]);
 });
 
 test("rule D12: a replica reports its context if it keeps other data beside a new value", () => {
@@ -158,23 +190,19 @@ test("rule D12: a replica that is refilling reports a conflict, but only in a st
   }
 });
 
-test("put: an overwrite removes the chunks that a replica has without their marker", () => {
-  const cluster = new DynamoCluster();
-  cluster.startCommand("a", `sadd ${MANY}`);
-  cluster.run();
-  for (const name of "abc") {
-    const { layout, replica } = cluster.at(name).node.subsystems;
-    replica.erase({ partition: layout.partitioner.of(KEY), key: KEY });
+test("put: an overwrite removes the chunks that any replica has without their marker", () => {
+  for (const coordinator of "bc") {
+    const cluster = new DynamoCluster();
+    cluster.startCommand("a", `sadd ${MANY}`);
+    cluster.runWithout({ kind: "write", to: "c" });
+    cluster.isolate("a");
+    const { collections, layout, replica } = cluster.at("b").node.subsystems;
+    const partition = layout.partitioner.of(KEY);
+    replica.erase({ partition, key: KEY });
+    assert.ok(collections.hasUnmarkedChunks(partition, KEY));
+    assert.equal(kindOrCode(cluster.put(coordinator, "new")), "stored");
+    assert.ok(!collections.hasUnmarkedChunks(partition, KEY), coordinator);
   }
-  const { collections, layout } = cluster.at("b").node.subsystems;
-  assert.ok(collections.hasUnmarkedChunks(layout.partitioner.of(KEY), KEY));
-  cluster.startGet("c", { r: 3 });
-  assert.equal(cluster.runWithout({ kind: "read-response", from: "b" }).length, 1);
-  const id = cluster.startPut("a", "new");
-  const acks = cluster.runWithout({ kind: "conflict-ack" });
-  cluster.release(acks);
-  assert.equal(cluster.stateOf(id), "stored");
-  assert.ok(!collections.hasUnmarkedChunks(layout.partitioner.of(KEY), KEY));
 });
 
 test("rule D13: a slow replica and its fallback count as one", () => {
@@ -323,7 +351,11 @@ test("put: a full disk does not count, and the next plan still sees the value", 
   const held = cluster.runWithout({ to: "c" });
   assert.equal(cluster.replies.size, 0);
   cluster.release(held);
-  assert.deepEqual([cluster.stateOf(put), cluster.stateOf(increment)], ["stored", "reply"]);
+  const outcome = cluster.reply(increment);
+  assert.deepEqual(
+    [cluster.stateOf(put), outcome.kind === "reply" && outcome.reply],
+    ["stored", 6],
+  );
   assert.deepEqual(cluster.at("b").values(), ["6"]);
 });
 
@@ -451,6 +483,7 @@ test("put: a former replica completes its second commit with a read quorum of th
   cluster.adopt(cluster.movingTo(2, "xbc", DRAINING));
   const reads = cluster.runWithout({ kind: "read" });
   assert.equal(reads.length, 2, "its own row does not count");
+  cluster.advance(20);
   cluster.release(reads);
   assert.deepEqual([cluster.stateOf(id), cluster.holdersOf("missed")], ["stored", ""]);
 });
@@ -624,4 +657,59 @@ test("put: its context and version are those that a get of the value returns", (
     assert.deepEqual([stored.context, stored.version], [found.context, found.version]);
     assert.deepEqual(valuesOf(found), ["x"]);
   }
+});
+
+test("put: its context keeps the gaps of its coordinator's row, unless its caller ignores it", () => {
+  const cluster = new DynamoCluster();
+  cluster.putOn("b", "unseen");
+  cluster.putSibling("b", "seen");
+  const { context } = cluster.put("a", "x", { w: 1 });
+  const [entry] = openContext(SECRET, KEY, context, 10)!.filter(({ ahead }) => ahead.length > 0);
+  assert.deepEqual([entry?.n, entry?.ahead], [0, [2, 2]]);
+  assert.equal(cluster.put("c", "y", { ignoresContext: true }).context.length, 0);
+});
+
+test("put: it issues one dot, and sends none that its own row has not taken", (t) => {
+  const cluster = new DynamoCluster();
+  for (const text of ["first", "second"]) cluster.put("a", text);
+  assert.equal(cluster.at("a").eventsOf("dot-minted").length, 2);
+  t.mock.method(cluster.at("a").node.subsystems.replica, "storeOverwrite", () => false);
+  cluster.put("a", "third");
+  assert.equal(cluster.holdersOf("third"), "abc");
+  assert.equal(kindOrCode(withEpochs(0).put("a", "x")), "OVERLOADED");
+});
+
+test("rule D22: a new TTL counts only the current owners, in a strict bucket too", () => {
+  for (const quorums of ["strict", "sloppy"] as const) {
+    const cluster = new DynamoCluster({ others: 1, bucket: { quorums } });
+    cluster.put("a", "x");
+    const usual = cluster.startCommand("a", "pexpire 50000");
+    cluster.run();
+    assert.equal(cluster.stateOf(usual), "reply");
+    cluster.adopt(cluster.movingTo(2, "abx", TRANSFERRING));
+    const id = cluster.startCommand("a", "pexpire 60000", { w: 1 });
+    const held = cluster.runWithout({ kind: "write", to: "b" }, { kind: "write", to: "c" });
+    assert.equal(cluster.stateOf(id), "open");
+    cluster.release(held);
+    assert.equal(cluster.stateOf(id), "reply");
+    cluster.isolate("bc");
+    const weak = { r: 1, w: 1 };
+    const refused = cluster.startCommand("a", "pexpire 70000", weak);
+    assert.equal(cluster.stateOf(refused), "QUORUM_NOT_MET");
+    assert.equal(kindOrCode(cluster.put("a", "y", { ttlMs: 50, ...weak })), "stored");
+  }
+});
+
+test("put: a slow fallback is replaced, and the write still counts it when the next one is lost", () => {
+  const cluster = new DynamoCluster({ others: 2 });
+  const [first, second] = cluster.fallbacks as [string, string];
+  cluster.isolate("c");
+  const id = cluster.startPut("a", "x", { w: 3 });
+  const held = cluster.runWithout({ to: first });
+  cluster.advance(200);
+  assert.equal(cluster.receivers({ kind: "hint" }), second);
+  cluster.isolate(second);
+  assert.equal(cluster.stateOf(id), "open");
+  cluster.release([...held, ...held]);
+  assert.equal(cluster.stateOf(id), "stored");
 });
