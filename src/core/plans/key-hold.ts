@@ -3,9 +3,9 @@
  * would otherwise start again after each of those writes, and might never end. A hold is not needed
  * for safety, because every plan checks the versions of its keys before it commits.
  *
- * A plan holds keys only while it computes, and never while it waits for a key. The keys keep
- * their reference to an inactive hold, so it ends and resumes at the same cost for any number.
- * The turn of a client transaction has a hold too (`turns.ts`).
+ * A plan holds keys only while it computes, or while it waits for the brief hold of a reader, so
+ * there is no deadlock. The keys keep their reference to an inactive hold, so it ends and resumes
+ * at the same cost for any number. The turn of a client transaction has a hold too (`turns.ts`).
  */
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
@@ -61,6 +61,10 @@ export class KeyHold {
   constructor(arrival: number, budget?: ReadBudget) {
     this.arrival = arrival;
     this.#budget = budget;
+  }
+
+  get isOfReader(): boolean {
+    return this.#budget !== undefined;
   }
 
   activate(isOfRunningProgram: boolean): void {

@@ -14,6 +14,7 @@ import type { KeyHold } from "./key-hold.ts";
 
 /** Records the changes to what one run of a program has seen, so it need not search for them. */
 export class RunWatch {
+  /** It is also set when the run is over. */
   hasChangedKey = false;
   /** Most changes to the rows of a listed range leave it with the same keys. */
   rangeChanges = 0;
@@ -42,6 +43,7 @@ export class OpenKey {
   unstoredCommits = 0;
   hold: KeyHold | undefined = undefined;
   #watch: RunWatch | undefined = undefined;
+  #readers: readonly Pick<ListedRange, "hold" | "watch">[] | undefined = undefined;
 
   /** Whether several open writes use the key. */
   get isShared(): boolean {
@@ -49,16 +51,30 @@ export class OpenKey {
   }
 
   /**
-   * The programs of a key run one after the other (`plan-queues.ts`), so it has one watch. The run
-   * that loses it would miss further changes, and must therefore not commit.
+   * The programs that may write a key run one after the other (`plan-queues.ts`), so they need one
+   * watch. The run that loses it would miss further changes, and must therefore not commit.
    */
   watchFor(watch: RunWatch): void {
     if (this.#watch !== undefined) this.#watch.hasChangedKey = true;
     this.#watch = watch;
   }
 
+  /** Adds a run whose caller may not write the key. Any number of them use the key at a time. */
+  addReader(hold: KeyHold, watch: RunWatch): void {
+    const current = this.#readers?.filter((each) => !each.watch.hasChangedKey) ?? [];
+    this.#readers = [...current, { hold, watch }];
+  }
+
+  /** Returns the hold of a reader whose run a write of the key would make useless. */
+  readerHold(): KeyHold | undefined {
+    return this.#readers?.find(({ hold, watch }) => hold.isActive && !watch.hasChangedKey)?.hold;
+  }
+
   onChanged(): void {
     this.version++;
+    if (this.#readers !== undefined) {
+      for (const { watch } of this.#readers) watch.hasChangedKey = true;
+    }
     if (this.#watch !== undefined) this.#watch.hasChangedKey = true;
   }
 }

@@ -356,17 +356,24 @@ export class PreparedKeys implements PrepareState {
   }
 
   #holdOf(key: Key): KeyHold | undefined {
-    const { hold } = this.of(key).open;
+    const { open, isMutated } = this.of(key);
+    const { hold } = open;
     const isProgram = this.admitted.request.operation === "transaction";
     const isOfOther = hold?.isActive === true && hold.arrival !== this.#arrival;
     if (isOfOther && !(isProgram && hold.isOfRunningProgram)) return hold;
-    return this.env.openKeys.rangeHoldOf(key, this.#arrival);
+    const readerHold = isProgram && !isMutated ? undefined : open.readerHold();
+    return readerHold ?? this.env.openKeys.rangeHoldOf(key, this.#arrival);
   }
 
   #isReady(now: Instant, key: Key): boolean {
     const hold = isReadOnly(this.admitted.request.operation) ? undefined : this.#holdOf(key);
     if (hold === undefined) return this.#hasIndex(now, key);
-    hold.enqueue(now, this.#waitFor("hold"));
+    const resume = this.#waitFor("hold");
+    if (hold.isOfReader && this.of(key).isMutated) {
+      // The program keeps its other keys, or a series of readers could make it run again forever.
+      this.holds.renew(true);
+      hold.enqueue(now, (at) => this.holds.whileHolding(at, () => resume(at)));
+    } else hold.enqueue(now, resume);
     return false;
   }
 

@@ -53,6 +53,8 @@ export class PreparedKey implements RowId {
   isAgreed = false;
   /** Whether the replicas returned different rows, so that too few of them may have the merge. */
   hadMismatch = false;
+  /** Whether a run of the write's program has tried to change the key. */
+  isMutated = false;
   readonly #env: PlanEnv;
   /** These two are cached for one version of the key. */
   #row: PreparedRow | undefined = undefined;

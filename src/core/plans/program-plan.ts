@@ -1,7 +1,8 @@
 /**
  * The plan of a transaction: a program that reads and writes the keys of one slot or of one
  * grouped bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
- * after the earlier programs that use one of its keys (`plan-queues.ts`).
+ * after the earlier programs that use one of its keys (`plan-queues.ts`). It is only in the queues
+ * of the keys that its caller may write, and holds the others briefly (`key-hold.ts`).
  *
  *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
  *                   ▲           └─ a used key has changed ─┐
@@ -86,6 +87,11 @@ class Run {
   /** Why the run cannot commit. */
   failure: Failed | undefined = undefined;
   end: ProgramEnd | Failed | undefined = undefined;
+
+  close(): void {
+    this.listings?.close();
+    this.watch.hasChangedKey = true;
+  }
 }
 
 export class ProgramPlan implements Plan {
@@ -118,7 +124,8 @@ export class ProgramPlan implements Plan {
     if (this.#write === undefined) {
       this.#write = write;
       this.#queued = this.#queues.arrive((at) => write.proceed(at));
-      this.#queues.join(this.#queued, write.admitted.rowId.key);
+      const { isOrdered, key } = write.admitted.request;
+      if (isOrdered) this.#queues.join(this.#queued, key);
     }
     if (now >= write.keys.deadlineAt) return write.keys.timeoutFailure();
     this.#queued!.isWaiting = this.#queued!.blockers > 0;
@@ -141,7 +148,7 @@ export class ProgramPlan implements Plan {
       return undefined;
     }
     this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
-    run?.listings?.close();
+    run?.close();
     write.keys.startRun(now);
     this.#run = new Run();
     const { id, request, timer } = write.admitted;
@@ -229,7 +236,7 @@ export class ProgramPlan implements Plan {
   end(now: Instant): void {
     if (this.#write === undefined) return;
     const [{ env }, queued] = [this.#write, this.#queued!];
-    this.#run?.listings?.close();
+    this.#run?.close();
     this.#write = undefined;
     this.#run = undefined;
     forKeySlices(env, now, queued.keys.values(), (at, keys) =>
@@ -263,7 +270,7 @@ export class ProgramPlan implements Plan {
       const detail = "a transaction can use only plain keys of one slot or one grouped bucket";
       return failed("INVALID_REQUEST", detail);
     }
-    this.#queues.join(this.#queued!, key);
+    if (mayWrite) this.#queues.join(this.#queued!, key);
     if (this.#queued!.blockers > 0) {
       run.isInterrupted = true;
       return RUN_AGAIN;
@@ -275,8 +282,11 @@ export class ProgramPlan implements Plan {
     const settings = commandSettingsOf(env, admitted, key, COMMIT_ROWS_MAX);
     const version = keys.versionOf(key);
     const used = { key, view, collection, version, isMutated: false, settings };
-    keys.holds.holdFor(mayWrite).add(keys.of(key).open);
-    keys.of(key).open.watchFor(run.watch);
+    const [{ open }, hold] = [keys.of(key), keys.holds.holdFor(mayWrite)];
+    if (mayWrite) {
+      hold.add(open);
+      open.watchFor(run.watch);
+    } else open.addReader(hold, run.watch);
     run.opened.set(key, used);
     if (collection === undefined) run.rowKeys.push(key);
     else run.collections.push(used);
@@ -294,12 +304,12 @@ export class ProgramPlan implements Plan {
     opened: UsedKey,
     call: CommandCall,
   ): Steps<ProgramReply | Failed> {
-    const { env, admitted } = this.#write!;
+    const { env, admitted, keys } = this.#write!;
     const { key, view } = opened;
     const { effect } = call.command;
     env.sizeLimits.onUse(now, key);
     if (effect !== "read" && !opened.isMutated) {
-      opened.isMutated = true;
+      opened.isMutated = keys.of(key).isMutated = true;
       run.written.push(key);
       if (deadFromMs(view.stored.header) < Infinity) run.expirable.push(opened);
     }

@@ -77,6 +77,7 @@ export interface RequestOf<Operation, Body> {
   /**
    * Asks for the key's preferred coordinator in a Dynamo bucket too, where any replica could run a
    * get or a put. The Redis port sets it, so that a key acts as on one server while no node fails.
+   * A transaction has it if its caller may write `key`, and then starts in the queue of that key.
    */
   readonly isOrdered: boolean;
   /** The kind that a new handle expects of its bucket. A node refuses the request otherwise. */

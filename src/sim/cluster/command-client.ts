@@ -38,7 +38,7 @@ import {
   type KeyCommand,
   versionedKeyOf,
 } from "./commands.ts";
-import { encodeScript, outcomesOf, type ScriptOutcome } from "./script.ts";
+import { encodeScript, hasWrites, outcomesOf, type ScriptOutcome } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import type { SimulatedBucket } from "./settings.ts";
@@ -238,7 +238,8 @@ export class CommandClient {
       }
       case "script": {
         const requests = command.commands.map((each) => this.#requestOf(each));
-        return { operation: "transaction", value: encodeScript(requests, command.commits) };
+        const value = encodeScript(requests, command.commits);
+        return { operation: "transaction", value, isOrdered: hasWrites(requests) };
       }
     }
   }

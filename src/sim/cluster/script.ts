@@ -50,13 +50,17 @@ export function encodeScript(requests: readonly ClientRequest[], commits: boolea
   return program.finish();
 }
 
+export function hasWrites(requests: readonly ClientRequest[]): boolean {
+  return requests.some(({ operation }) => !isReadOnly(operation));
+}
+
 export function* runScript(program: Uint8Array): ScriptRun {
   const reader = new ByteReader(program);
   const commits = reader.u8() === 1;
   const result = new ByteWriter();
   const requests: ClientRequest[] = [];
   while (!reader.finished) requests.push(readRequest(new ByteReader(reader.blob()))!);
-  const mayWrite = requests.some(({ operation }) => !isReadOnly(operation));
+  const mayWrite = hasWrites(requests);
   for (const request of requests) {
     if (request.operation === "range") {
       const page = (yield [{ ...request.body, isChecked: true }, mayWrite]) as ListedKeys | Failed;

@@ -359,13 +359,14 @@ test("large collections: a request that times out while its collection loads say
 });
 
 test("large writes: a script that times out behind another does not blame the replicas", (t) => {
-  const { sim, first, start, ask } = callCluster();
+  const { sim, first, send, ask } = callCluster();
   ask(first, "get");
   // The run never ends.
   const { mock } = t.mock.method(ProgramPlan.prototype, "endProgram", () => {}, { times: 1 });
-  start(first, { kind: "script", commands: [{ kind: "get", key: KEY }], commits: true }, 0);
+  const script = { ...EMPTY_SCRIPT, isOrdered: true };
+  send(first, "", script, 0);
   while (mock.callCount() === 0) sim.runFor(1);
-  assert.equal(ask(first, "", { ...EMPTY_SCRIPT, timeoutMs: 20 }), "OVERLOADED");
+  assert.equal(ask(first, "", { ...script, timeoutMs: 20 }), "OVERLOADED");
 });
 
 test("large writes: a script that has run blames the replicas if they do not vote", () => {

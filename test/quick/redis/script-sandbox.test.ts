@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { PlanQueues } from "#src/core/plans/plan-queues.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
@@ -43,6 +44,12 @@ test("scripts: each command needs the grants of the caller", async (t) => {
   using guest = new RawRedisClient(node.port);
   await owner.send(`AUTH ${secrets.owner}`, "MSET {s}open a {s}secret b", "RPUSH {s}list c");
   await guest.send(`AUTH ${secrets.guest}`);
+  // Only the script of a caller that may write its key takes a place in the queue of that key.
+  const { mock } = t.mock.method(PlanQueues.prototype, "join");
+  await guest.send("EVAL \"return redis.call('GET', KEYS[1])\" 1 {s}open");
+  assert.equal(mock.callCount(), 0);
+  await owner.send('EVAL "return 1" 1 {s}open');
+  assert.notEqual(mock.callCount(), 0);
   for (const keys of ["0", "1 {s}open"]) {
     const run = (client: RawRedisClient, name: string, args: string): Promise<string> =>
       client.send(`EVAL "return redis.${name}(unpack(ARGV))" ${keys} ${args}`);

@@ -21,16 +21,21 @@ type Bucket = ReturnType<typeof open>;
 type Write = (bucket: Bucket, count: number) => Promise<unknown>;
 type Body = (tx: Transaction<number>) => Promise<unknown>;
 
-function open(backend: ProcessBackend) {
-  return new Store({ backend, rows: backend, status: async () => [] }).bucket<number>("stats");
+function storeOf(backend: ProcessBackend) {
+  return new Store({ backend, rows: backend, status: async () => [] });
 }
 
-async function start(nodes = 3) {
-  const sim = new Simulation({ seed: 1, nodes, buckets: { stats: { group: "main" } } });
+function open(store: Store) {
+  return store.bucket<number>("stats");
+}
+
+async function start(nodes = 3, indexes = {}) {
+  const sim = new Simulation({ seed: 1, nodes, buckets: { stats: { group: "main", indexes } } });
   const random = new Random(1);
   const [time, bulk] = [new VirtualTime(sim, random), new BulkService(sim)];
-  const connect = () =>
-    open(new ProcessBackend(sim, bulk, new ClientProcess(sim, time, random), random));
+  const newStore = () =>
+    storeOf(new ProcessBackend(sim, bulk, new ClientProcess(sim, time, random), random));
+  const connect = () => open(newStore());
   const pause = (ms: number) => sleep(ms, time);
   const writes = { count: 0, longestMs: 0 };
   /** A call that fails is an unhandled rejection, which fails the test. */
@@ -68,7 +73,19 @@ async function start(nodes = 3) {
   };
   await time.run(1_000);
   await finish(connect().put("first", 0));
-  return { sim, time, connect, pause, repeat, keepWriting, writes, writesIn, runsOf, finish };
+  return {
+    sim,
+    time,
+    newStore,
+    connect,
+    pause,
+    repeat,
+    keepWriting,
+    writes,
+    writesIn,
+    runsOf,
+    finish,
+  };
 }
 
 const nameOf = (count: number): string => NAMES[(7 * count) % NAMES.length]!;
@@ -143,6 +160,30 @@ for (const [name, [write, read]] of Object.entries(CASES)) {
       assert.deepEqual(runs, [2, 2]);
     });
   }
+}
+
+for (const nodes of [1, 3]) {
+  test(`turns: an index query needs at most three runs beside its writers, with N = ${nodes}`, async () => {
+    const cluster = await start(nodes, { byRank: { paths: ["rank"] } });
+    const { newStore, pause, keepWriting, writesIn, repeat, runsOf } = cluster;
+    const connect = () => newStore().bucket<{ rank: number }>("stats");
+    const [mover, adder, reader] = [connect(), connect(), newStore()];
+    keepWriting((_, rank) => mover.put(nameOf(rank), { rank }), 2);
+    keepWriting((_, rank) => adder.put(["new", rank], { rank }), 20);
+    const alone = await writesIn(500);
+    const index = reader.bucket<{ rank: number }>("stats").index("byRank");
+    const runs: number[] = [];
+    const body: Body = (tx) =>
+      tx
+        .in(index)
+        .range()
+        .toArray()
+        .then(() => pause(25));
+    repeat(async () => runs.push(await runsOf(open(reader), body)));
+    const beside = (await writesIn(1_000)) / 2;
+    assert.ok(runs.length >= 3 && [2, 3].includes(Math.max(...runs)), runs.join());
+    assert.ok(beside >= alone / 2, `${beside} writes instead of ${alone}`);
+  });
 }
 
 test("turns: a transaction needs two runs beside scripts", async () => {

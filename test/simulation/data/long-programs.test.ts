@@ -12,7 +12,7 @@ import { PreparedKeys } from "#src/core/plans/prepare.ts";
 import { ProgramPlan } from "#src/core/plans/program-plan.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
-import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";
+import { encodeScript, hasWrites, outcomesOf } from "#src/sim/cluster/script.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
@@ -34,8 +34,8 @@ function started(bucket: Bucket, nodes: number, options: Partial<SimulationOptio
   const [first = "", second = ""] = sim.replicas(key);
   const send = (request: ClientRequest, node = first) => client.send(request, node, 0);
   const start = (requests: readonly ClientRequest[]) => {
-    const value = encodeScript(requests, true);
-    return send(clientRequest({ operation: "transaction", key: requests[0]!.key, value }));
+    const fields = { value: encodeScript(requests, true), isOrdered: hasWrites(requests) };
+    return send(clientRequest({ operation: "transaction", key: requests[0]!.key, ...fields }));
   };
   /** Returns the replies of the script. It calls `meanwhile` every 20 ms until then. */
   const run = (requests: readonly ClientRequest[], meanwhile?: (at: number) => void) => {
@@ -165,27 +165,85 @@ test("long programs: a write waits half a second for a caller that may only read
 });
 
 for (const bucket of ["linearizable", "strict"] as const) {
-  test(`long programs, ${bucket}: those that may only read leave half of the writes`, (t) => {
-    const { sim, send, start, get, put } = started(bucket, 3);
-    const script = times(LONG * 0.6, () => get("hot"));
-    let [write, read] = [send(put("hot")), undefined as ReturnType<typeof start> | undefined];
-    const writesIn = (ms: number, scripts?: unknown[]): number => {
-      let count = 0;
-      for (const end = sim.now + ms; sim.now < end; sim.runFor(10)) {
-        if (write.outcome?.kind === "stored") [write, count] = [send(put("hot")), count + 1];
-        if (scripts === undefined || read?.isDone === false) continue;
-        if (read !== undefined) scripts.push(read.outcome?.kind);
-        read = start(script);
+  for (const writer of ["puts", "scripts"]) {
+    test(`long programs, ${bucket}: those that may only read leave half of the ${writer}`, (t) => {
+      const { sim, send, start, get, put } = started(bucket, 3);
+      const nextWrite = () => (writer === "puts" ? send(put("hot")) : start([put("hot")]));
+      const script = times(LONG * 0.6, () => get("hot"));
+      let [write, read] = [nextWrite(), undefined as ReturnType<typeof start> | undefined];
+      const writesIn = (ms: number, scripts?: unknown[]): number => {
+        let count = 0;
+        for (const end = sim.now + ms; sim.now < end; sim.runFor(10)) {
+          if (write.isDone && write.outcome?.kind !== "failed") {
+            [write, count] = [nextWrite(), count + 1];
+          }
+          if (scripts === undefined || read?.isDone === false) continue;
+          if (read !== undefined) scripts.push(read.outcome?.kind);
+          read = start(script);
+        }
+        return count;
+      };
+      const [alone, scripts] = [writesIn(500), [] as unknown[]];
+      const { mock } = t.mock.method(ProgramPlan.prototype, "call");
+      const beside = writesIn(3_000, scripts) / 6;
+      assert.deepEqual(scripts.slice(0, 2), ["result", "result"]);
+      const reads = mock.calls.filter(({ arguments: [, , , , mayWrite] }) => !mayWrite);
+      const runs = reads.length / script.length;
+      assert.ok(runs <= 3 * (scripts.length + 1), `${runs} runs`);
+      assert.ok(beside >= alone / 2, `${beside} writes instead of ${alone}`);
+    });
+  }
+
+  for (const key of ["first", "later"]) {
+    test(`long programs, ${bucket}: readers delay no script of their ${key} key by a second`, () => {
+      const { sim, start, run, get, put } = started(bucket, 3);
+      const script = [get("first"), ...times(4 * LONG, () => get("later"))];
+      const readers = times(3, () => (sim.runFor(100), start(script)));
+      for (let count = 0; count < 10; count++) {
+        const calledAt = sim.now;
+        run([put(key)]);
+        assert.ok(sim.now - calledAt < 600, `${sim.now - calledAt} ms`);
       }
-      return count;
-    };
-    const [alone, runs, scripts] = [writesIn(500), countRuns(t), [] as unknown[]];
-    const beside = writesIn(3_000, scripts) / 6;
-    assert.deepEqual(scripts.slice(0, 2), ["result", "result"]);
-    assert.ok(runs() <= 3 * (scripts.length + 1), `${runs()} runs`);
-    assert.ok(beside >= alone / 2, `${beside} writes instead of ${alone}`);
-  });
+      assert.ok(readers.every(({ isDone }) => !isDone));
+    });
+  }
 }
+
+test("long programs: readers of one key run together, and each keeps its writes waiting", (t) => {
+  const { sim, start, get, put } = started("linearizable", 3);
+  const runs = countRuns(t);
+  const readers = [0.2, 0.8, 0.4].map((share) => start(times(LONG * share, () => get("hot"))));
+  sim.runFor(20);
+  const write = start([put("hot")]);
+  sim.runFor(470);
+  assert.ok([...readers, write].every(({ outcome }) => outcome?.kind === "result"));
+  assert.equal(runs(), 4);
+});
+
+test("long programs: all readers of a key run again after a write that has passed them", () => {
+  const { sim, start, run, get, put } = started("linearizable", 3);
+  const script = [get("hot"), ...times(1.25 * LONG, () => get("cold"))];
+  const readers = times(2, () => start(script));
+  sim.runFor(520);
+  run([put("hot")]);
+  sim.runFor(3_000);
+  for (const { outcome } of readers) {
+    assert.ok(outcome?.kind === "result", JSON.stringify(outcome));
+    assert.deepEqual(outcomesOf(outcome.result)[0]!.reply, utf8Encode("v"));
+  }
+});
+
+test("long programs: one keeps its keys while its commit waits for a reader", () => {
+  const { sim, send, start, get, put } = started("linearizable", 3);
+  const write = start([get("hot"), put("result"), ...times(LONG / 2, () => get("cold"))]);
+  sim.runFor(100);
+  const change = send(put("hot"));
+  start(times(2 * LONG, () => get("result")));
+  sim.runFor(450);
+  assert.deepEqual([write.isDone, change.isDone], [false, false]);
+  sim.runFor(100);
+  assert.deepEqual([write.outcome?.kind, change.outcome?.kind], ["result", "stored"]);
+});
 
 test("long programs: one runs again if its listing gains a key while it computes its commit", (t) => {
   const { sim, second, send, run, put, listing } = started("strict", 3, SMALL_SLICES);

@@ -10,7 +10,7 @@ import { type Key } from "../../../core/model/keys/key.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
-import type { Grant } from "../../../net/auth/grant.ts";
+import { allows, type Grant } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
@@ -92,8 +92,9 @@ export async function runIsolated(
   return replies;
 }
 
-function requestOf({ options }: IsolatingSession, { key }: ProgramBatch): ClientRequest {
-  return withOptions(clientRequest({ operation: "transaction", key }), options);
+function requestOf({ options, grants }: IsolatingSession, { key }: ProgramBatch): ClientRequest {
+  const isOrdered = grants === undefined || allows(grants, "write", key);
+  return withOptions(clientRequest({ operation: "transaction", key, isOrdered }), options);
 }
 
 async function runWithoutKeys(
