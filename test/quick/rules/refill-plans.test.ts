@@ -355,6 +355,14 @@ test("rule A18: the replicas that the repair of a row skips are stored before th
   assert.deepEqual(boot.pass(5_000).refill.skipped, []);
 });
 
+test("rule A18: a skipped replica is stored at once, although an earlier write is not durable yet", () => {
+  const boot = refilled().disconnect("b");
+  boot.refill.onRowReplaced(boot.now, 0);
+  boot.up.delete("a");
+  boot.refill.onRowReplaced(boot.now, 0);
+  assert.deepEqual(boot.restart().refill.skipped, ["b", "a"]);
+});
+
 test("refill: a node that has lost rows skips a member that is being replaced, until its removal", () => {
   assert.deepEqual(refilled().adopt(replacingB()).refill.skipped, []);
   const partial = new Boot().respond("a", [1]).respond("b", []);

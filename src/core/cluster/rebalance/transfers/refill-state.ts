@@ -22,7 +22,7 @@ export class RefillState {
   readonly #rows: SystemRows;
   readonly #bitmap: Uint8Array;
   #skipped: readonly NodeId[];
-  #isWriting = false;
+  #openWrites = 0;
   #isDirty = false;
 
   constructor(rows: SystemRows, partitionCount: number) {
@@ -47,7 +47,7 @@ export class RefillState {
     return this.#skipped;
   }
 
-  /** The next call of `remove` or `persist` stores them. */
+  /** They are stored with the next write of the row. */
   set skipped(replicas: readonly NodeId[]) {
     const unique = [...new Set(replicas)];
     this.#isDirty ||= unique.join() !== this.#skipped.join();
@@ -69,16 +69,18 @@ export class RefillState {
       this.#isDirty ||= this.has(partition);
       this.#bitmap[partition >> 3]! &= ~(1 << (partition & 7));
     }
-    this.persist();
+    // The completions that arrive during a write share the next one.
+    if (this.#openWrites === 0) this.persist();
   }
 
+  /** Does not wait for an earlier write, so that the state is durable before any later row. */
   persist(): void {
-    if (this.#isWriting || !this.#isDirty) return;
-    this.#isWriting = true;
+    if (!this.#isDirty) return;
+    this.#openWrites++;
     this.#isDirty = false;
     const names = utf8Encode(this.#skipped.map((id) => `${id} `).join(""));
     this.#rows.putStamped(ROW, Uint8Array.from([...this.#bitmap, ...names]), () => {
-      this.#isWriting = false;
+      this.#openWrites--;
       this.persist();
     });
   }
