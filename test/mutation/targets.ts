@@ -53,6 +53,7 @@ export const TARGETS: readonly Target[] = [
     tests: [
       "src/core/repair/tombstone-gc/",
       "src/core/cluster/startup/restore-check.test.ts",
+      "test/quick/rules/gc-progress.test.ts",
       "test/quick/rules/gc-rounds.test.ts",
     ],
   },
@@ -85,6 +86,7 @@ export const TARGETS: readonly Target[] = [
       "test/quick/replication/session",
       "test/quick/replication/sloppy-quorums",
       "test/quick/rules/delete-search",
+      "test/quick/rules/dynamo-progress",
       "test/quick/rules/dynamo-plans",
       "test/quick/rules/dynamo-reads",
       "test/quick/rules/dynamo-writes",

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { keyOf } from "../../core/model/keys/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { Tick } from "../../net/tcp/tick.ts";
+import type { Connection } from "./connection.ts";
 import { DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
 import { RequestTable } from "./request-table.ts";
 
@@ -42,4 +44,94 @@ test("request table: the default timeout of a resent write grows with its age", 
   };
   assert.deepEqual([timeoutOf(1_100), timeoutOf(9_000), timeoutOf(9_000, 50)], [2_100, 4_000, 50]);
   await table.close();
+});
+
+/** Returns a table that only its own ticks and timers drive. */
+function runningTable(drainMs = 0): RequestTable {
+  const tick = new Tick();
+  const table = new RequestTable({ ...DEFAULT_REMOTE_OPTIONS, drainMs }, tick);
+  tick.first = table;
+  return table;
+}
+
+function ignore(): void {}
+
+function countTimers(): number {
+  return process.getActiveResourcesInfo().filter((name) => name === "Timeout").length;
+}
+
+test("request table: a request without a response times out, and its connection is suspected", async () => {
+  const table = runningTable();
+  const suspected: number[] = [];
+  const connection = {
+    node: "n1",
+    receivedBytes: 7,
+    send: ignore,
+    suspect: (bytes: number) => suspected.push(bytes),
+    latencyTracker: { onSent: ignore, onTimeout: ignore },
+  } as unknown as Connection;
+  const codes: unknown[] = [];
+  const request = { ...PUT, timeoutMs: 1 };
+  const pending = table.add(
+    request,
+    (each) => codes.push("code" in each && each.code),
+    undefined,
+    0,
+  );
+  try {
+    table.send(pending, connection, 0);
+    table.expectResponse(pending, connection);
+    for (let turn = 0; turn < 50 && codes.length === 0; turn++) await sleep(10);
+    assert.deepEqual([codes, suspected], [["OUTCOME_UNKNOWN"], [7, 7]]);
+  } finally {
+    await table.close();
+  }
+});
+
+test("request table: a rejected request gets its callback, even if another callback has made it", async () => {
+  const table = runningTable();
+  const settled: string[] = [];
+  table.reject(() => {
+    settled.push("first");
+    table.reject(() => settled.push("second"), FORBIDDEN);
+  }, FORBIDDEN);
+  await nextTurn();
+  await nextTurn();
+  assert.deepEqual(settled, ["first", "second"]);
+});
+
+test("request table: closing waits for the last open request, and no longer", async () => {
+  const table = runningTable(1_000);
+  const requests = [0, 1].map(() => table.add(PUT, ignore, undefined, 0));
+  let isClosed = false;
+  void table.close().then(() => (isClosed = true));
+  const states: boolean[] = [];
+  for (const pending of requests) {
+    table.complete(pending, FORBIDDEN);
+    await nextTurn();
+    states.push(isClosed);
+  }
+  assert.deepEqual(states, [false, true]);
+});
+
+test("request table: the process keeps running exactly while a request is open", () => {
+  const table = runningTable();
+  const before = countTimers();
+  const { id } = table.add(PUT, ignore, undefined, 0);
+  const during = countTimers();
+  table.cancel(id);
+  assert.deepEqual([during, countTimers()], [before + 1, before]);
+});
+
+test("request table: a later tick neither postpones a deadline nor starts another tick", () => {
+  let ticks = 0;
+  const tick = Object.assign(new Tick(), { schedule: () => void ticks++ });
+  const table = new RequestTable(DEFAULT_REMOTE_OPTIONS, tick);
+  const pending = table.add(PUT, ignore, undefined, 0);
+  table.onTickEnd();
+  const before = [pending.respondBy, ticks];
+  table.onTickEnd();
+  table.cancel(pending.id);
+  void table.close();
+  assert.deepEqual([pending.respondBy, ticks], before);
 });

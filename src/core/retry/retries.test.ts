@@ -183,3 +183,20 @@ test("retries: an attempt starts only with a whole millisecond left", () => {
     assert.equal(retries.waitMsAfter(UNAVAILABLE, 9.5, 0), undefined);
   }
 });
+
+test("retries: a call whose ID is always refused for its time ends", () => {
+  const retries = retriesOf(PUT, 0);
+  const waits = [0, 1, 2].map(() => retries.waitMsAfter(WRONG_TIME, 0, 0));
+  assert.deepEqual(waits, [0, 0, undefined]);
+});
+
+test("retries: neither a damaged row nor an empty budget ends the resends of a write", () => {
+  const budget = retryBudget();
+  while (budget.take());
+  for (const retriesMax of [undefined, 5]) {
+    const retries = new Retries(PUT, retriesMax, Infinity, budget);
+    for (const failure of [UNKNOWN, failed("DAMAGED", "no intact copy"), UNKNOWN]) {
+      assert.equal(retries.waitMsAfter(failure, 0, 0), 0);
+    }
+  }
+});

@@ -57,3 +57,20 @@ test("reply queue: it counts a command until its reply is ready, and the reply u
   assert.deepEqual(written, [new ErrorReply("ERR the outcome cannot be read"), "OK"]);
   assert.deepEqual([queue.heldBytes, queue.expectedBytes, queue.length], [0, 0, 0]);
 });
+
+test("reply queue: a command whose reply exceeds the size limit gets an error", () => {
+  const written: RespReply[] = [];
+  const writeReply = (reply: RespReply): void => void written.push(reply);
+  const sink = {
+    isWritable: true,
+    writeReply,
+    onDequeued: ignore,
+    flushLater: ignore,
+    onHeld: ignore,
+  };
+  const session = { server: { stats: { onReply: ignore } } } as unknown as RedisSession;
+  const value = new Uint8Array(2 ** 20);
+  new ReplyQueue(session, sink).add(false).resolve(Array.from({ length: 257 }, () => value));
+  assert.ok(written[0] instanceof ErrorReply);
+  assert.match(written[0].text, /more than 256 MiB/);
+});

@@ -546,6 +546,21 @@ test("rule D23: the same holds for a batch that the local replica has refused to
   assert.deepEqual([cluster.stateOf(id), cluster.holdersOf("5", ONE)], ["OVERLOADED", "abc"]);
 });
 
+test("rule D23: a refused batch still holds back other writes after a layout change", () => {
+  const cluster = withEpochs(1);
+  const { context } = cluster.put("a", "5", { key: ONE });
+  cluster.startBatch("a", [
+    [ONE, context],
+    [TWO, unknownDotOfA(TWO)],
+  ]);
+  cluster.runWithout({ kind: "write" });
+  cluster.adopt(cluster.ownedBy(2, "abc"));
+  assert.equal(cluster.runWithout({ kind: "write" }).length, 2);
+  const id = cluster.startCommand("a", "incr", { key: ONE });
+  cluster.run();
+  assert.deepEqual([cluster.stateOf(id), cluster.holdersOf("5", ONE)], ["OVERLOADED", "abc"]);
+});
+
 test("rule D24: a read that ends after the deadline starts no commit", () => {
   const cluster = new DynamoCluster();
   const id = cluster.startCommand("a", "incr", { timeoutMs: 100 });

@@ -14,6 +14,7 @@ import {
   SELF,
   type Sent,
 } from "#src/core/dynamo/handoff/handoff.fixture.ts";
+import { encodeHintRow } from "#src/core/dynamo/handoff/hint-row.ts";
 import { hintSink } from "#src/core/dynamo/handoff/hint-sink.ts";
 import { HINT_PARTITIONS } from "#src/core/dynamo/handoff/hint-store.ts";
 import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
@@ -191,8 +192,8 @@ test("rule H10: a recipient confirms only the durable rows that it holds in the 
 });
 
 /** Returns a fixture in which a pass takes several slices, because node b has many hints. */
-function withSlowPasses(): HandoffFixture {
-  const fixture = HandoffFixture.ready({ config: { backgroundPercentMax: 1 } });
+function withSlowPasses(hintExpiryMs = 0): HandoffFixture {
+  const fixture = HandoffFixture.ready({ config: { backgroundPercentMax: 1, hintExpiryMs } });
   for (let n = 0; n < 600; n++) fixture.store(`other ${n}`, "b", ONE);
   return fixture;
 }
@@ -230,6 +231,22 @@ test("hints: a pass that has skipped the partitions of its target starts again w
   scanPastKey(fixture);
   fixture.connect("a");
   assertNeedsAll(fixture, 2_000, ["a"]);
+});
+
+test("hints: a pass that has skipped the partitions of its target starts again when its hints expire", () => {
+  const skipKey = (expiryMs: number): HandoffFixture => {
+    const fixture = withSlowPasses(expiryMs);
+    fixture.connected.add("c");
+    fixture.store("k", "a", ONE);
+    const { data } = layoutOf(2, ["b", "c"], OLD);
+    data.ownerIndexes[2 * fixture.layout.partitioner.of(KEY)] = 0;
+    fixture.adopt(new Layout(data));
+    scanPastKey(fixture);
+    return fixture;
+  };
+  const elapsedMs = skipKey(0).now - HandoffFixture.ready().now;
+  const sent = sentWithin(skipKey(elapsedMs + 1), RETRY_MS);
+  assert.deepEqual(recipientsOf(sent.filter(({ key }) => key === KEY)), ["c"]);
 });
 
 test("rule H13: a hint that was removed after the scan has found it is not sent", () => {
@@ -310,6 +327,14 @@ test("hints: a hint that a bucket move has left in another partition is removed 
   fixture.adopt(new Layout({ ...data, epoch: 2, catalogue }));
   assert.deepEqual(sentWithin(fixture, DELAY_MS), []);
   assert.equal(fixture.engine.stats().keys, 0);
+});
+
+test("rule H12: a hint is counted although its key also has a misplaced hint", () => {
+  const { engine, layout } = withHint([]);
+  const partition = HINT_PARTITIONS + ((layout.partitioner.of(KEY) + 1) % PARTITIONS);
+  const row = encodeHintRow({ targets: [nodeId("b")], record: TWO });
+  engine.write([{ partition, key: KEY, row }], 0);
+  assert.equal(HandoffFixture.ready({ engine }).handoff.hintCount, 2);
 });
 
 const NODES = ["a", "b", "c", "d"];

@@ -9,7 +9,10 @@ import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { nodeId } from "#src/core/model/node-id.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import type { OnCompleted } from "#src/core/protocol/completions.ts";
-import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/repair/tombstone-gc/config.ts";
+import {
+  DEFAULT_TOMBSTONE_GC_CONFIG,
+  type TombstoneGcConfig,
+} from "#src/core/repair/tombstone-gc/config.ts";
 import { GC_EPOCH_PARTITION } from "#src/core/repair/tombstone-gc/gc-epochs.ts";
 import type { GcMessage } from "#src/core/repair/tombstone-gc/messages.ts";
 import type { TombstoneGcStore } from "#src/core/repair/tombstone-gc/store.ts";
@@ -48,14 +51,14 @@ export interface ModelRequest {
   gcEpoch: number;
 }
 
-export function gcLayout(epoch: number, replicas = 2): Layout {
+export function gcLayout(epoch: number, replicas = 2, members = "abx"): Layout {
   return new Layout({
     epoch,
     clusterId: "c",
     strategy: "by-hand",
     replicas,
     partitionCount: 16,
-    nodes: ["a", "b", "x"].map((id) => ({ id: nodeId(id), address: "h:1", weight: 1, zone: "" })),
+    nodes: members.split("").map((id) => ({ id: nodeId(id), address: "h:1", weight: 1, zone: "" })),
     ownerIndexes: Uint16Array.from({ length: 16 * replicas }, (_, at) => at % replicas),
   });
 }
@@ -85,6 +88,10 @@ export class GcMember {
   /** The oldest valid GC epoch at each change of the epoch. */
   readonly aborts: number[] = [];
   expiry: ReturnType<TombstoneGcStore["expiryOf"]> = "round";
+  /** The row that an expiry through the commit log leaves. */
+  rowAfterLog: ModelRow | undefined = "value";
+  /** The keys whose rows were due, but not collectable. */
+  readonly visited: Key[] = [];
   gc!: TombstoneGc;
   deadlines!: DeadlineWheel;
   readonly #cluster: SteppedGc;
@@ -106,7 +113,7 @@ export class GcMember {
     this.deadlines = new DeadlineWheel();
     this.gc = new TombstoneGc({
       self: nodeId(this.name),
-      config: DEFAULT_TOMBSTONE_GC_CONFIG,
+      config: cluster.config,
       random: new Random(`${this.name}${this.#boots++}`),
       store: this.#store(),
       job: { readyAt: 0, charge: () => {}, setBacklog: () => {} } as never,
@@ -173,13 +180,15 @@ export class GcMember {
           .map(([key]) => ({ dueSecond: 0, id: key, partition: partitionOf(key), key }))
           .toSorted((one, other) => (one.key < other.key ? -1 : 1)),
       cutoffMs: () => this.#cluster.now,
-      collectableInMs: (row) => (kindOf(row) === undefined ? Infinity : 0),
+      collectableInMs: (row) => (ROWS[row[0]!] === "value" ? Infinity : 0),
       kindOf,
       digestOf,
+      onVisit: (_, key) => this.visited.push(key),
       expiryOf: () => this.expiry,
       expireInLog: (now, key, done) => {
         this.#cluster.collected.push(`${this.name} log ${key.at(-1)}`);
-        this.write(key, "value");
+        if (this.rowAfterLog === undefined) this.disk.rows.delete(key);
+        else this.disk.rows.set(key, this.rowAfterLog);
         done(now);
       },
       match: (_, key, digest) => {
@@ -213,6 +222,7 @@ export class SteppedGc {
   /** The messages that this selects stay in `transit`. */
   isHeld: (sent: SentGcMessage) => boolean = () => false;
   onCollect: (key: Key) => void = () => {};
+  readonly config: TombstoneGcConfig = { ...DEFAULT_TOMBSTONE_GC_CONFIG };
   readonly a: GcMember = new GcMember(this, "a");
   readonly b: GcMember = new GcMember(this, "b");
   readonly x: GcMember = new GcMember(this, "x");
