@@ -128,6 +128,18 @@ test("anti-entropy: a round waits for the rows that it compares, and for the sch
   assert.ok(cluster.areEqual);
 });
 
+test("anti-entropy: a round repairs its keys although loading them outlasts the peer's idle timeout", () => {
+  const [cluster, left, right] = twoReplicas();
+  right.put(KEY, "v");
+  cluster.run(QUIET_MS);
+  left.isLoading = true;
+  left.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(12_000);
+  left.isLoading = false;
+  cluster.run(100);
+  assert.equal(left.finished()[0]?.result, "repaired");
+});
+
 test("rule A9: a damaged row on either side gets the other side's record", () => {
   const [cluster, left, right] = twoReplicas();
   for (const [n, replica] of [left, right].entries()) {

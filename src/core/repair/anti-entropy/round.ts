@@ -92,6 +92,7 @@ export class AntiEntropyRound {
   /** When to resend the request or take the next step. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
   #lastResponseAt: Instant;
+  #keepAliveAt: Instant = 0;
   #branches: readonly number[] = [];
   #differences: readonly LeafDifference[] = [];
   #keys: KeyComparison | undefined = undefined;
@@ -177,7 +178,8 @@ export class AntiEntropyRound {
     if (now >= this.#responseDeadline) return this.end("unresponsive");
     if (now < this.#wakeAt) return;
     if (this.#request !== undefined) return this.#send(now, this.#request);
-    if (this.#phase === "keys") this.#keepAlive(now);
+    this.#keepAlive(now);
+    if (this.#phase === "keys") this.#pauseUntil(this.#keepAliveAt);
     else if (now < readyAt) this.#pauseUntil(readyAt);
     else this.#compare(now, this.#keys!);
   }
@@ -201,7 +203,7 @@ export class AntiEntropyRound {
   #send(now: Instant, request: AntiEntropyRequest): void {
     if (this.#request === undefined) this.#lastResponseAt = now;
     this.#request = request;
-    this.#wakeAt = now + this.#deps.config.resendMs;
+    this.#wakeAt = this.#keepAliveAt = now + this.#deps.config.resendMs;
     this.#deps.send(request);
   }
 
@@ -267,10 +269,11 @@ export class AntiEntropyRound {
     this.onListed(now);
   }
 
-  /** Keeps the peer's session open while the local scan is still running. */
+  /** Keeps the peer's session open while this node lists, loads and compares its keys. */
   #keepAlive(now: Instant): void {
-    if (this.#keys !== undefined) this.#deps.send(this.#keysRequest(this.#keys));
-    this.#pauseUntil(now + this.#deps.config.resendMs);
+    if (now < this.#keepAliveAt) return;
+    this.#keepAliveAt = now + this.#deps.config.resendMs;
+    this.#deps.send(this.#keysRequest(this.#keys!));
   }
 
   #keysRequest({ receivedCount, listing }: KeyComparison): LeafKeysRequest {
