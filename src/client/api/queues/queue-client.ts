@@ -126,8 +126,9 @@ export class QueueClient {
       for (const [at, job] of (
         await mapConcurrent(wanted, ({ key }) => jobs.read(key))
       ).entries()) {
-        const isCurrent = job?.record.state === state && job.record.at === wanted[at]!.at;
-        if (isCurrent) yield this.#infoOf(job);
+        if (job?.record.state !== state) continue;
+        // A job whose time has changed, such as a schedule that has just fired, is on a later page.
+        if (job.record.at === wanted[at]!.at || !hasMore) yield this.#infoOf(job);
       }
       if (!hasMore) return;
       after = listed.at(-1)!.position;
