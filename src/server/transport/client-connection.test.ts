@@ -9,6 +9,7 @@ import { encodeRouting } from "../../core/wire/routing-codec.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import { BufferBudget } from "../runtime/buffer-budget.ts";
+import { nextSlice } from "../../net/time-slice.ts";
 import { ClientConnection, type ClientConnectionDelegate } from "./client-connection.ts";
 
 const OUTBOUND_BYTES_MAX = 65_536;
@@ -78,7 +79,11 @@ test("client connection: the mutation results for a slow reader are bounded too"
   assert.match(respond(Buffer.from("small")), /small/);
 });
 
-test("client connection: only the start of a feed counts toward the rate limit", () => {
+test("client connection: only the start of a feed counts toward the rate limit", async (t) => {
+  // A connection that has used up its time slice defers its frames.
+  await nextSlice();
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
   let allowance = 1;
   let isRevoked = false;
   const access = {

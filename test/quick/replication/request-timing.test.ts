@@ -72,7 +72,7 @@ test("request timing: a forwarded request has the timing of its coordinator", ()
 
 test("request timing: a transaction separates its program from its queue and its commit", () => {
   const cluster = new SmallCluster();
-  const transaction = { operation: "transaction" } as const;
+  const transaction = { operation: "transaction", isOrdered: true } as const;
   const [first, second] = cluster.submitAll("a", [transaction, transaction]);
   const { node } = cluster.at("a");
   for (const [at, ms] of [5, 2].entries()) {
