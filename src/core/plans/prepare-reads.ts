@@ -30,7 +30,13 @@ import { HoldersRead } from "../quorum/reads/holders-read.ts";
 import { PageRead } from "../quorum/reads/range.ts";
 import { ReadOperation } from "../quorum/reads/read-operation.ts";
 import type { RecordRead, ReplicaRecord } from "../quorum/reads/record-read.ts";
-import { endOfWait, type FoundHints, HintsRead, isSearch } from "../quorum/reads/search.ts";
+import {
+  type FoundHints,
+  HintsRead,
+  isSearch,
+  SearchWaits,
+  withoutQuorum,
+} from "../quorum/reads/search.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { OpenKey } from "./open-keys.ts";
 import type { PreparedEntry } from "./prepared-entries.ts";
@@ -45,6 +51,12 @@ export type Unread = PreparedKey | PreparedRange | PreparedEntry;
 type Read = RowRead | ChunksRead | RangePageRead | HoldersRead | HintsRead;
 const NONE: never[] = [];
 
+/** What the first two steps of a search pass on to its last one. */
+interface SearchSoFar extends FoundHints {
+  readonly hasCountedFallback: boolean;
+  readonly hadMismatch: boolean;
+}
+
 export class PrepareReads {
   needsQuorum = false;
   readonly #prepare: PrepareState;
@@ -52,6 +64,7 @@ export class PrepareReads {
   #running: readonly Read[] = NONE;
   #unread: Unread[] = NONE;
   #hasGivenUp = false;
+  #searchWaits: SearchWaits | undefined = undefined;
   /** Whether reads are being started, so that one that ends at once must not call `onReady`. */
   #isStarting = false;
 
@@ -128,8 +141,8 @@ export class PrepareReads {
     this.#running = NONE;
   }
 
-  /** `hints` is set for the last step of a search. */
-  #readKey(now: Instant, key: PreparedKey, hints?: FoundHints): void {
+  /** `found` is set for the last step of a search. */
+  #readKey(now: Instant, key: PreparedKey, found?: SearchSoFar): void {
     const { env, admitted, term } = this.#prepare;
     const collection = key.collection(now);
     const disconnected = admitted.replicas.filter((node) => {
@@ -148,23 +161,28 @@ export class PrepareReads {
       if (failure !== undefined && (isRequired || failure.code !== "QUORUM_NOT_MET")) {
         return this.#onEnded(at, failure);
       }
-      if (read instanceof SearchRead && read.needsHints) return this.#readHints(at, key);
+      if (read instanceof SearchRead && read.needsHints) {
+        return this.#readHints(at, key, read.hasCountedFallback, hadMismatch);
+      }
       key.readAt = generationOf(collection) ?? -1;
       key.isReadByQuorum = failure === undefined;
       // The log has already put the rows of a linearizable bucket on a majority.
-      key.hadMismatch = hadMismatch && term === undefined;
+      key.hadMismatch = (hadMismatch || found?.hadMismatch === true) && term === undefined;
       if (term !== undefined && collection) collection.syncedIn = { term, generation: key.readAt };
       else if (term !== undefined && key.isStored(at)) term.markCurrent(key.key);
       this.#onEnded(at);
     };
-    const part = this.#partOf(now, key.key, collection === undefined && key.row() === DAMAGED);
+    const isDamaged = collection === undefined && key.row() === DAMAGED;
+    const part = this.#partOf(now, key.key, isDamaged);
     let read: RowRead | ChunksRead;
     if (collection !== undefined) {
       read = new ChunksRead(env, part, onRead, () => this.#hasAgreedChunks(key, collection));
     } else if (this.needsQuorum && isSearch(env, admitted)) {
       // The digest of a forwarder is older than the hints, so it must not stand for its replica.
-      const own = hints === undefined ? part : { ...part, forwarderDigest: undefined };
-      read = new SearchRead(env, own, new this.#KeyRead(env, own), key.open, onRead, hints);
+      const fresh = found === undefined ? part : { ...part, forwarderDigest: undefined };
+      const own = found === undefined || isDamaged ? fresh : withoutQuorum(fresh);
+      const waits = (this.#searchWaits ??= new SearchWaits());
+      read = new SearchRead(env, own, new this.#KeyRead(env, own), key.open, onRead, waits, found);
     } else {
       const keyRead = new this.#KeyRead(env, part);
       read = new RowRead(env, part, keyRead, key.open, !this.needsQuorum, onRead);
@@ -172,11 +190,18 @@ export class PrepareReads {
     this.#run(now, read);
   }
 
-  #readHints(now: Instant, key: PreparedKey): void {
+  #readHints(
+    now: Instant,
+    key: PreparedKey,
+    hasCountedFallback: boolean,
+    hadMismatch: boolean,
+  ): void {
     // Rule D41: The replicas are read again after the fallbacks. A fallback removes a hint only
     // once its replica has it, so a write that has moved between two reads is found by the last.
-    const onHints = (at: Instant, hints: FoundHints): void => this.#readKey(at, key, hints);
-    this.#run(now, new HintsRead(this.#prepare.env, this.#partOf(now, key.key, false), onHints));
+    const onHints = (at: Instant, hints: FoundHints): void =>
+      this.#readKey(at, key, { ...hints, hasCountedFallback, hadMismatch });
+    const part = this.#partOf(now, key.key, false);
+    this.#run(now, new HintsRead(this.#prepare.env, part, this.#searchWaits!, onHints));
   }
 
   /** Rows that have lost writes, or that contradict each other, need a sync in any case. */
@@ -343,6 +368,10 @@ class RowRead extends ReadOperation<ReplicaRecord> {
     return this.quorumRead.isWaitingForRefill;
   }
 
+  get hasCountedFallback(): boolean {
+    return this.quorumRead.tracker.hinted !== 0;
+  }
+
   /** A write takes effect even if its client leaves. */
   override abandon(): void {}
 
@@ -364,7 +393,7 @@ class RowRead extends ReadOperation<ReplicaRecord> {
   }
 
   protected succeed(now: Instant, { record }: ReplicaRecord, stored: number): void {
-    const isSloppy = this.quorumRead.tracker.hinted !== 0;
+    const isSloppy = this.hasCountedFallback;
     if (isSloppy && discardsExpired(this, record)) return this.fail(now, UNCONFIRMED_EXPIRY);
     const self = 1 << this.admitted.replicas.indexOf(this.env.self);
     this.retire(now);
@@ -392,7 +421,8 @@ class RowRead extends ReadOperation<ReplicaRecord> {
 class SearchRead extends RowRead {
   /** Whether the first step has ended without a response from some replica. */
   needsHints = false;
-  readonly #hints: FoundHints | undefined;
+  readonly #waits: SearchWaits;
+  readonly #found: SearchSoFar | undefined;
   #quorumAt: Instant | undefined = undefined;
 
   constructor(
@@ -401,10 +431,16 @@ class SearchRead extends RowRead {
     read: RecordRead,
     open: OpenKey,
     onRead: OnRead,
-    hints: FoundHints | undefined,
+    waits: SearchWaits,
+    found: SearchSoFar | undefined,
   ) {
     super(env, admitted, read, open, false, onRead);
-    this.#hints = hints;
+    this.#waits = waits;
+    this.#found = found;
+  }
+
+  override get hasCountedFallback(): boolean {
+    return this.#found?.hasCountedFallback ?? super.hasCountedFallback;
   }
 
   override onDeadline(now: Instant): void {
@@ -421,14 +457,17 @@ class SearchRead extends RowRead {
     const { env, admitted, quorumRead } = this;
     const { counted, acked, replicaCount } = quorumRead.tracker;
     const missing = bitCount(counted & ~acked & ~(-1 << replicaCount));
-    const hints = this.#hints;
+    const hints = this.#found;
+    // The write may have had a lower W than this request.
+    const copies = Math.min(admitted.writeNeeded, 2);
     // Rule D40: An acknowledged write is on W nodes, one of them a replica. The search goes on
     // while the nodes that have not responded could be those.
-    const mayMiss = missing > 0 && missing + (hints?.missing ?? Infinity) >= admitted.writeNeeded;
+    const mayMiss = missing > 0 && missing + (hints?.missing ?? Infinity) >= copies;
     if (mayMiss && !quorumRead.isComplete) {
-      const last = hints ? admitted.replicas.filter((_, at) => quorumRead.isAwaited(at)) : [];
-      const until = endOfWait(env, admitted, (this.#quorumAt ??= now), last);
-      if (now < until) return env.deadlines.set(this.deadline, until);
+      const awaited = admitted.replicas.filter((_, at) => quorumRead.isAwaited(at));
+      const since = (this.#quorumAt ??= now);
+      const until = this.#waits.endOf(now, this, since, awaited, hints !== undefined);
+      if (until !== undefined) return env.deadlines.set(this.deadline, until);
     }
     this.needsHints = mayMiss && hints === undefined;
     const merged = quorumRead.merged();

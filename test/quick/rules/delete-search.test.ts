@@ -1,8 +1,10 @@
 /** The search of a delete, on the replicas a, b and c and the fallbacks x and y. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { callOf } from "#src/core/commands/command.ts";
 import { commandNamed } from "#src/core/commands/table.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { type ClientRequestInit, operationOf } from "#src/core/protocol/requests.ts";
 import {
   bytesOf,
@@ -48,6 +50,11 @@ function assertDeleted(cluster: SmallCluster, id: number): void {
   cluster.run();
   assert.equal(kindOrCode(cluster.get("a", { r: "all" })), "not-found");
   for (const name of "abc") assert.deepEqual(cluster.at(name).values(), [], name);
+}
+
+function startMemberCommand(cluster: SmallCluster, at: string, name: string): number {
+  const body = callOf(commandNamed(name)!, [bytesOf("member")]);
+  return cluster.submit(at, { operation: operationOf(body), body });
 }
 
 function sentBy(cluster: SmallCluster, options: Partial<ClientRequestInit>): string[] {
@@ -101,6 +108,81 @@ test("search: a silent replica does not fail a delete", () => {
   const id = cluster.submit("a", { operation: "delete" });
   cluster.runFor(250, "c");
   assert.equal(kindOrCode(cluster.reply(id)), "deleted");
+});
+
+test("search: a silent node does not fail a batch of many deletes", () => {
+  const items = Array.from({ length: 800 }, (_, at) => {
+    const key = keyOf("default", `{slot}${at}`);
+    return {
+      operation: "delete" as const,
+      key,
+      value: EMPTY_BYTES,
+      context: EMPTY_BYTES,
+      ttlMs: 0,
+    };
+  });
+  for (const [silent, down] of [
+    ["c", ""],
+    ["c", "x"],
+    ["x", "c"],
+  ] as const) {
+    const cluster = fiveNodes();
+    setLinks(cluster, "disconnect", down);
+    const [body, startedAt] = [{ checks: [], items }, cluster.now];
+    const id = cluster.submit("a", { operation: "batch", key: items[0]!.key, body });
+    while (!cluster.replies.has(id)) cluster.runFor(10, silent);
+    assert.notEqual(cluster.reply(id).kind, "failed", `${silent} is silent`);
+    assert.ok(cluster.now < startedAt + 300, "the batch has waited for that node only once");
+  }
+});
+
+test("search: a slow replica does not fail a delete while another one is down", () => {
+  const cluster = fiveNodes();
+  setLinks(cluster, "disconnect", "c");
+  const id = cluster.submit("a", { operation: "delete" });
+  for (let round = 0; round < 3 && !cluster.replies.has(id); round++) {
+    const delayed = cluster.drop({ to: "b" });
+    cluster.runFor(400, "b");
+    cluster.transit.push(...delayed);
+    exchange(cluster, "b");
+    for (const fallback of "xy") exchange(cluster, fallback);
+  }
+  assert.equal(kindOrCode(cluster.reply(id)), "deleted");
+});
+
+test("search: a delete with a higher W finds a put that two nodes have acknowledged", () => {
+  const cluster = fiveNodes();
+  setLinks(cluster, "disconnect", "aby");
+  assert.equal(kindOrCode(cluster.put("c", "value")), "stored");
+  setLinks(cluster, "connect", "aby");
+  setLinks(cluster, "disconnect", "x");
+  const id = cluster.submit("a", { operation: "delete", w: 3 });
+  cluster.runFor(20, "c");
+  for (const node of "yb") exchange(cluster, node);
+  cluster.run();
+  assertDeleted(cluster, id);
+});
+
+test("search: a repeated removal is stored on W nodes, although the first step has spread it", () => {
+  const cluster = fiveNodes();
+  startMemberCommand(cluster, "a", "sadd");
+  cluster.run();
+  const first = startMemberCommand(cluster, "a", "srem");
+  for (const node of "bc") exchange(cluster, node);
+  while (!cluster.replies.has(first)) {
+    cluster.complete();
+    cluster.drop({ from: "a" });
+    cluster.advance(10);
+  }
+  assert.equal(kindOrCode(cluster.reply(first)), "OUTCOME_UNKNOWN");
+  setLinks(cluster, "disconnect", "c");
+  for (const name of "bxy") cluster.at(name).isDiskHeld = true;
+  const id = startMemberCommand(cluster, "a", "srem");
+  cluster.run();
+  assert.ok(!cluster.replies.has(id), "only a has the removal on its disk");
+  cluster.at("b").isDiskHeld = false;
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "reply");
 });
 
 test("rule D41: a delete finds a hint that is delivered between its reads", () => {
@@ -179,8 +261,9 @@ test("search: a delete waits for a slow fallback, but not for a silent one", () 
 test("search: the removal of a member finds it in a hint", () => {
   const cluster = fiveNodes();
   const run = (at: string, name: string): unknown => {
-    const body = callOf(commandNamed(name)!, [bytesOf("member")]);
-    const outcome = cluster.do(at, { operation: operationOf(body), body });
+    const id = startMemberCommand(cluster, at, name);
+    cluster.run();
+    const outcome = cluster.reply(id);
     return outcome.kind === "reply" && outcome.reply;
   };
   setLinks(cluster, "disconnect", "ab");

@@ -7,7 +7,7 @@
  *                          └─ 2. read the hints of all fallbacks ─▶ 3. read the replicas again ─┘
  *
  * The search thus finds each write that a responsive node has. It needs no more responses than a
- * read, so it costs no availability. `SearchRead` in `plans/prepare-reads.ts` has steps 1 and 3.
+ * read. `SearchRead` in `plans/prepare-reads.ts` has steps 1 and 3.
  * docs/internals/causality.md explains why no timestamp can do better.
  */
 import type { Instant } from "../../base/instant.ts";
@@ -36,23 +36,49 @@ export function isSearch(env: CoordinatorEnv, admitted: AdmittedRequest): boolea
 }
 
 /**
- * Returns the end of a wait that has begun at `since`. It leaves most of the time to the later
- * steps. A node gets that long only if it is responsive and no later step will ask it again,
- * because one slow or failed node must not delay every delete.
+ * The waits of all searches of one write. A node gets each kind of wait only once, or one silent
+ * node would use up the time of a write of many keys.
  */
-export function endOfWait(
-  { config, liveness }: CoordinatorEnv,
-  { startedAt, deadlineAt }: AdmittedRequest,
-  since: Instant,
-  lastAsked: readonly NodeId[],
-): Instant {
-  const longestMs = Math.max(0, deadlineAt - since) / 4;
-  if (lastAsked.some((node) => liveness.isResponsive(node))) return since + longestMs;
-  return since + Math.min(Math.max(config.speculativeReadDelayMs, since - startedAt), longestMs);
+export class SearchWaits {
+  /** The nodes for which a wait has ended in vain, and whether no later step has asked them. */
+  readonly #late: Map<NodeId, boolean> = new Map();
+
+  /**
+   * Returns the end of a wait that has begun at `since`, or undefined once it is over. It leaves
+   * most of the time to the later steps. A node gets that long only if it is responsive and no
+   * later step will ask it again, because one slow or failed node must not delay every delete.
+   */
+  endOf(
+    now: Instant,
+    { env, admitted }: CoordinatorOperation,
+    since: Instant,
+    awaited: readonly NodeId[],
+    isLast: boolean,
+  ): Instant | undefined {
+    const late = this.#late;
+    const mayRespond = (node: NodeId): boolean =>
+      late.get(node) !== true && env.liveness.isResponsive(node);
+    const briefMs = awaited.every((node) => late.has(node))
+      ? 0
+      : Math.max(env.config.speculativeReadDelayMs, since - admitted.startedAt);
+    const waitMs = isLast && awaited.some(mayRespond) ? Infinity : briefMs;
+    const until = since + Math.min(waitMs, (admitted.deadlineAt - since) / 4);
+    if (now < until) return until;
+    for (const node of awaited) if (isLast || !late.has(node)) late.set(node, isLast);
+    return undefined;
+  }
+}
+
+/** Step 1 has had the read quorum, so step 3 must not fail for the lack of another one. */
+export function withoutQuorum(part: AdmittedRequest): AdmittedRequest {
+  const { regions } = part;
+  const readSets = regions?.readSets?.map((set) => ({ ...set, needed: 1, primaries: 1 }));
+  return { ...part, readNeeded: 1, readPrimaries: 1, regions: regions && { ...regions, readSets } };
 }
 
 /** Step 2. Any fallback can have a hint, because a write skips those that seem to have failed. */
 export class HintsRead extends CoordinatorOperation {
+  readonly #waits: SearchWaits;
   readonly #onRead: (now: Instant, hints: FoundHints) => void;
   readonly #awaited: Set<NodeId> = new Set();
   #record: ReplicaRecord = ReplicaRecord.EMPTY;
@@ -61,9 +87,11 @@ export class HintsRead extends CoordinatorOperation {
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
+    waits: SearchWaits,
     onRead: (now: Instant, hints: FoundHints) => void,
   ) {
     super(env, admitted);
+    this.#waits = waits;
     this.#onRead = onRead;
   }
 
@@ -104,10 +132,9 @@ export class HintsRead extends CoordinatorOperation {
   }
 
   onDeadline(now: Instant): void {
-    const { env, admitted } = this;
-    const until = endOfWait(env, admitted, admitted.startedAt, [...this.#awaited]);
-    if (this.#awaited.size === 0 || now >= until) this.expire(now);
-    else env.deadlines.set(this.deadline, until);
+    const until = this.#waits.endOf(now, this, this.admitted.startedAt, [...this.#awaited], true);
+    if (until === undefined) this.expire(now);
+    else this.env.deadlines.set(this.deadline, until);
   }
 
   expire(now: Instant): void {
