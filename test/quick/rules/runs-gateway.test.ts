@@ -52,6 +52,18 @@ test("rule R1: a Redis connection resends a run whole, and each command gets its
   assert.deepEqual(client.replies, [1, 2, 3, 4]);
 });
 
+test("rule R2: no kind of write becomes a new call after an unknown outcome", async (t) => {
+  const writes = ["SET a 1", "DEL a", "UNLINK a", "APPEND a 1", "SADD a 1", "SREM a 1"];
+  for (const bucket of [DYNAMO, SHARDED]) {
+    const { model, client } = await start(t, bucket);
+    for (const [at, write] of writes.entries()) {
+      await client.send(write);
+      await model.answer(lasting(UNKNOWN));
+      assert.deepEqual([model.open.length, client.replies[at]], [0, IN_DOUBT], write);
+    }
+  }
+});
+
 test("rule R2: a Redis connection does not send a write to a Dynamo bucket again", async (t) => {
   const { model, client } = await start(t, DYNAMO);
   await client.send("APPEND a 1", "SCRIPT 1 a 2", "MULTI", "APPEND a 3", "EXEC");
