@@ -94,11 +94,13 @@ test("gc backlog: an anti-entropy round outlives several GC epochs", () => {
   sim.node(damaged!).damage(keyIn("default", "k0"));
   sim.node(damaged!).crash();
   sim.node(damaged!).restart();
-  for (let i = 0; i < 600 && !results.includes("repaired"); i++) {
+  const isDamaged = (): boolean => sim.node(damaged!).isDamaged(keyIn("default", "k0"));
+  assert.ok(isDamaged());
+  for (let i = 0; i < 600 && isDamaged(); i++) {
     done(sim, sim.client("c").put(`brief${i}`, "v", { ttlMs: 1, node: up! }));
     sim.runFor(100);
   }
-  assert.ok(results.includes("repaired"));
+  assert.ok(!isDamaged(), "no request reads the key, so only a round can start its repair");
   assert.ok(!results.includes("late"));
 });
 
