@@ -86,6 +86,7 @@ export const TARGETS: readonly Target[] = [
       "test/quick/replication/session",
       "test/quick/replication/sloppy-quorums",
       "test/quick/rules/delete-search",
+      "test/quick/rules/dynamo-blocks",
       "test/quick/rules/dynamo-progress",
       "test/quick/rules/dynamo-plans",
       "test/quick/rules/dynamo-reads",
@@ -112,14 +113,35 @@ export const TARGETS: readonly Target[] = [
         ...["journalChosen", "storeDirect", "storeChosen", "mergeChosen", "#mergeChosenRow"],
         // Journals
         ...["isJournaled", "#entryOf", "#entryOfRows", "#entryOfCommit"],
-        // Streams and moves
-        ...["receiveBlock", "storeBlock", "#persistPlain", "storeCopy", "erase"],
-        // Tombstone GC
-        ...["collect", "rowWithDigest", "#prune"],
+        // Moves
+        ...["storeCopy", "erase"],
         // Ranges and large collections
         ...["page", "storedRow", "#isNewChunk", "reportDamage"],
         // The report of damaged rows
         ...["add", "list"],
+      ],
+    },
+  },
+  {
+    sources: ["src/core/plans/prepare-reads.ts", "src/core/plans/value-plan.ts"],
+    tests: [
+      "test/quick/replication/delete",
+      "test/quick/replication/put",
+      "test/quick/replication/sloppy-quorums",
+      "test/quick/rules/delete-search",
+      "test/quick/rules/dynamo-plans",
+      "test/quick/rules/dynamo-prepare",
+      "test/quick/rules/dynamo-values",
+      "test/quick/rules/dynamo-writes",
+    ],
+    otherFunctions: {
+      "src/core/plans/prepare-reads.ts": [
+        // Commit logs
+        ...["isAgreed", "isRead", "readInTermAt", "#hasAgreedChunks"],
+        // Ranges, indexes and large collections
+        ...["#readPage", "#readHolders", "generationOf", "respond"],
+        // The order and the timing of the reads
+        ...["isReading", "start", "giveUpAt", "close", "#run", "#onEnded"],
       ],
     },
   },

@@ -95,6 +95,14 @@ export class DynamoCluster extends SmallCluster {
     return this.submit(at, { operation: operationOf(body), body, ...options });
   }
 
+  /** Runs a Redis command until the cluster is idle, and returns its reply or its state. */
+  command(at: string, line: string, options: RequestOptions = {}): unknown {
+    const id = this.startCommand(at, line, options);
+    this.run();
+    const outcome = this.replies.get(id);
+    return outcome?.kind === "reply" ? outcome.reply : this.stateOf(id);
+  }
+
   /** Submits an atomic batch. It deletes the keys whose value is a context. */
   startBatch(at: string, values: readonly [Key, string | Uint8Array][]): number {
     const items = values.map(([key, value]) => {

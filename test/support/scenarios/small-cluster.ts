@@ -36,6 +36,7 @@ import {
   type ClientRequestInit,
 } from "#src/core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/repair/anti-entropy/config.ts";
+import type { CollectionsConfig } from "#src/core/replica/collections/config.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/repair/tombstone-gc/config.ts";
 import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
@@ -62,6 +63,7 @@ export interface ClusterOptions {
   readonly owners?: number;
   readonly others?: number;
   readonly config?: Partial<NodeConfig>;
+  readonly collections?: Partial<CollectionsConfig>;
   /** The settings of the Dynamo bucket `default`, which has `KEY`. */
   readonly bucket?: BucketSettings;
   /** Replaces `bucket`. Any other bucket is linearizable unless this declares it. */
@@ -114,6 +116,7 @@ class Member {
       antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
       tombstoneGc: DEFAULT_TOMBSTONE_GC_CONFIG,
       rebalance: DEFAULT_LAYOUT_CONFIG,
+      collections: options.collections ?? {},
       layout,
       seeds: [],
       epochs: options.epochs?.(name) ?? EpochLease.forProcess(),
