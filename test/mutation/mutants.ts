@@ -42,6 +42,7 @@ const OPPOSITES: Readonly<Record<string, string>> = {
   some: "every",
   every: "some",
 };
+const ACCUMULATOR = /^Math\.(min|max)$|\.join$|^joinContexts$/;
 const COMPARISON = /^([<>]=?|[=!]==|in)$/;
 const RULE_COMMENT = /\bRule ([A-Z]\d+):/g;
 const QUOTE_LENGTH_MAX = 70;
@@ -96,6 +97,12 @@ class Instrumenter {
       const id = this.#add(node, scope, "is removed");
       return `probes.applies(${id}) || (${operand("expression")});`;
     }
+    const added = node.type === "AssignmentExpression" ? this.#addedBy(node) : undefined;
+    if (added !== undefined) {
+      const id = this.#add(node, scope, "forgets the earlier value");
+      const mutant = `${this.#text(node["left"] as SyntaxNode)} = ${this.#text(added)}`;
+      return `(probes.applies(${id}) ? (${mutant}) : (${this.#printChildren(node, scope)}))`;
+    }
     if (node.type === "BinaryExpression") {
       const operator = node["operator"] as string;
       if (operator in BOUNDARIES) {
@@ -118,6 +125,20 @@ class Instrumenter {
     const isInParentheses = (node["object"] as SyntaxNode).start > node.start;
     const receiver = isInParentheses ? `(${operand("object")})` : operand("object");
     return `${receiver}${node["optional"] === true ? "?." : ""}[${name}]`;
+  }
+
+  /** Returns `b` if the assignment accumulates it, as `a |= b` and `a = Math.max(a, b)` do. */
+  #addedBy(assignment: SyntaxNode): SyntaxNode | undefined {
+    const value = assignment["right"] as SyntaxNode;
+    if (/^\|\|?=$/.test(assignment["operator"] as string)) return value;
+    if (assignment["operator"] !== "=" || value.type !== "CallExpression") return undefined;
+    const callee = value["callee"] as SyntaxNode;
+    if (!ACCUMULATOR.test(this.#text(callee))) return undefined;
+    const isMethod = this.#text(callee).endsWith(".join");
+    const operands = [isMethod ? callee["object"] : [], value["arguments"]].flat() as SyntaxNode[];
+    const target = this.#text(assignment["left"] as SyntaxNode);
+    const others = operands.filter((each) => this.#text(each) !== target);
+    return operands.length === 2 && others.length === 1 ? others[0] : undefined;
   }
 
   #printChildren(node: SyntaxNode, scope: Scope): string {

@@ -83,6 +83,24 @@ test("rule D40: a delete finds a put in the hint of any fallback while its repli
   }
 });
 
+test("rule D40: a delete keeps the hint of one fallback, whenever the other one responds", () => {
+  for (const [holder, other] of [
+    ["x", "y"],
+    ["y", "x"],
+  ] as const) {
+    const cluster = fiveNodes();
+    setLinks(cluster, "disconnect", `ab${other}`);
+    assert.equal(kindOrCode(cluster.put("c", "value")), "stored");
+    setLinks(cluster, "connect", `ab${other}`);
+    setLinks(cluster, "disconnect", "c");
+    cluster.run();
+    assert.notEqual(cluster.at(holder).node.subsystems.handoff.recordOf(KEY), undefined);
+    const id = cluster.submit("a", { operation: "delete" });
+    cluster.run();
+    assertDeleted(cluster, id);
+  }
+});
+
 test("rule D40: a delete waits longer for a slow replica if a fallback is down too", () => {
   for (const down of ["x", "xy"]) {
     const cluster = withValueOnC();

@@ -31,14 +31,17 @@ class Fixture {
 }
 
 test("gc barrier: releases items once all members are two past the highest reported epoch", () => {
-  const fixture = new Fixture();
-  fixture.barrier.add(0, "x");
-  fixture.barrier.add(0, "y");
-  assert.deepEqual(fixture.poll([4, 6]), []);
-  assert.equal(fixture.gcEpochs.current, 6, "a member is behind");
-  assert.deepEqual([...fixture.poll([6, 6]), ...fixture.poll([7, 7]), ...fixture.poll([8, 7])], []);
-  assert.deepEqual(fixture.poll([8, 8]), ["x", "y"]);
-  assert.deepEqual([fixture.gcEpochs.current, fixture.barrier.nextDeadline], [8, Infinity]);
+  for (const isReversed of [false, true]) {
+    const fixture = new Fixture();
+    const poll = (...epochs: number[]) => fixture.poll(isReversed ? epochs.toReversed() : epochs);
+    fixture.barrier.add(0, "x");
+    fixture.barrier.add(0, "y");
+    assert.deepEqual(poll(4, 6), []);
+    assert.equal(fixture.gcEpochs.current, 6, "a member is behind");
+    assert.deepEqual([...poll(6, 6), ...poll(7, 7), ...poll(8, 7)], []);
+    assert.deepEqual(poll(8, 8), ["x", "y"]);
+    assert.deepEqual([fixture.gcEpochs.current, fixture.barrier.nextDeadline], [8, Infinity]);
+  }
 });
 
 test("gc barrier: an item uses neither a running poll nor a response to an earlier one", () => {
