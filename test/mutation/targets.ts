@@ -177,6 +177,9 @@ export const TARGETS: readonly Target[] = [
   },
   {
     sources: ["src/core/cluster/rebalance/transfers/refill"],
-    tests: ["test/quick/rules/refill-"],
+    tests: [
+      "src/core/cluster/rebalance/transfers/refill-state.test.ts",
+      "test/quick/rules/refill-",
+    ],
   },
 ];

@@ -198,7 +198,7 @@ export class PutOperation extends CoordinatorOperation {
     if (now >= this.admitted.deadlineAt) return env.deadlines.set(this.deadline, deadlineAt);
     env.deadlines.set(this.deadline, sender.fallbackAt(now));
     for (const replica of sender.overdue(now)) {
-      // Rule D42: A write that has its quorum still gets to N nodes, if that many are running.
+      // Rule D33: A write that has its quorum still gets to N nodes, if that many are running.
       if (!hasResponded || sender.fallbacks.hasMore(replica)) this.#handOff(now, replica);
     }
     this.decide(now);

@@ -196,7 +196,7 @@ export class PrepareReads {
     hasCountedFallback: boolean,
     hadMismatch: boolean,
   ): void {
-    // Rule D41: The replicas are read again after the fallbacks. A fallback removes a hint only
+    // Rule D32: The replicas are read again after the fallbacks. A fallback removes a hint only
     // once its replica has it, so a write that has moved between two reads is found by the last.
     const onHints = (at: Instant, hints: FoundHints): void =>
       this.#readKey(at, key, { ...hints, hasCountedFallback, hadMismatch });
@@ -460,7 +460,7 @@ class SearchRead extends RowRead {
     const hints = this.#found;
     // The write may have had a lower W than this request.
     const copies = Math.min(admitted.writeNeeded, 2);
-    // Rule D40: An acknowledged write is on W nodes, one of them a replica. The search goes on
+    // Rule D31: An acknowledged write is on W nodes, one of them a replica. The search goes on
     // while the nodes that have not responded could be those.
     const mayMiss = missing > 0 && missing + (hints?.missing ?? Infinity) >= copies;
     if (mayMiss && !quorumRead.isComplete) {

@@ -62,7 +62,7 @@ function sentBy(cluster: SmallCluster, options: Partial<ClientRequestInit>): str
   return cluster.waiting().map(({ message, to }) => `${message.kind} ${to}`);
 }
 
-test("rule D40: a delete waits for the only replica that has an acknowledged put", () => {
+test("rule D31: a delete waits for the only replica that has an acknowledged put", () => {
   const cluster = withValueOnC();
   setLinks(cluster, "disconnect", "xy");
   const id = cluster.submit("a", { operation: "delete" });
@@ -73,7 +73,7 @@ test("rule D40: a delete waits for the only replica that has an acknowledged put
   assertDeleted(cluster, id);
 });
 
-test("rule D40: a delete finds a put in the hint of any fallback while its replica is down", () => {
+test("rule D31: a delete finds a put in the hint of any fallback while its replica is down", () => {
   for (const down of ["c", "cx", "cy"]) {
     const cluster = withValueOnC();
     setLinks(cluster, "disconnect", down);
@@ -83,7 +83,7 @@ test("rule D40: a delete finds a put in the hint of any fallback while its repli
   }
 });
 
-test("rule D40: a delete keeps the hint of one fallback, whenever the other one responds", () => {
+test("rule D31: a delete keeps the hint of one fallback, whenever the other one responds", () => {
   for (const [holder, other] of [
     ["x", "y"],
     ["y", "x"],
@@ -101,7 +101,7 @@ test("rule D40: a delete keeps the hint of one fallback, whenever the other one 
   }
 });
 
-test("rule D40: a delete waits longer for a slow replica if a fallback is down too", () => {
+test("rule D31: a delete waits longer for a slow replica if a fallback is down too", () => {
   for (const down of ["x", "xy"]) {
     const cluster = withValueOnC();
     setLinks(cluster, "disconnect", down);
@@ -203,7 +203,7 @@ test("search: a repeated removal is stored on W nodes, although the first step h
   assert.equal(kindOrCode(cluster.reply(id)), "reply");
 });
 
-test("rule D41: a delete finds a hint that is delivered between its reads", () => {
+test("rule D32: a delete finds a hint that is delivered between its reads", () => {
   const cluster = fiveNodes({ config: { hintDeliveryDelayMs: 50 } }).start();
   setLinks(cluster, "disconnect", "by");
   cluster.disconnect("a", "c");
@@ -226,7 +226,7 @@ test("rule D41: a delete finds a hint that is delivered between its reads", () =
   assertDeleted(cluster, id);
 });
 
-test("rule D42: a put that has its quorum gives a hint to a fallback for a silent replica", () => {
+test("rule D33: a put that has its quorum gives a hint to a fallback for a silent replica", () => {
   const cluster = fiveNodes();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("value") });
   cluster.runFor(190, "c");

@@ -255,6 +255,11 @@ test("rule A15: a refill waits for every replica that is up, and reads all that 
   assert.deepEqual(boot.results, [result, result, result, result]);
 });
 
+test("refill: the result reports the commit logs of any replica, not only of the last one", () => {
+  const boot = new Boot().respond("a", [], { hasLogs: true }).respond("b", []);
+  assert.deepEqual([...new Set(boot.results.map(({ hasLogs }) => hasLogs))], [true]);
+});
+
 test("refill: the replicas of other regions are read too, after the near ones", () => {
   const boot = new Boot({ layout: layoutOf(1, [SELF, "a", "b", "c"]) });
   boot.layout.regionOf = (id) => (id === "a" || id === "b" ? "us" : "eu");
