@@ -90,6 +90,7 @@ export const TARGETS: readonly Target[] = [
       "test/quick/rules/dynamo-progress",
       "test/quick/rules/dynamo-plans",
       "test/quick/rules/dynamo-reads",
+      "test/quick/rules/dynamo-responses",
       "test/quick/rules/dynamo-writes",
     ],
     otherFunctions: {
@@ -131,6 +132,7 @@ export const TARGETS: readonly Target[] = [
       "test/quick/rules/delete-search",
       "test/quick/rules/dynamo-plans",
       "test/quick/rules/dynamo-prepare",
+      "test/quick/rules/dynamo-responses",
       "test/quick/rules/dynamo-values",
       "test/quick/rules/dynamo-writes",
     ],

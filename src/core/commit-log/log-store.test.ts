@@ -200,6 +200,15 @@ test("rule L26: a log is damaged if an entry is missing", () => {
   }
 });
 
+test("log store: a write that the disk refuses does not hide the logs of other partitions", () => {
+  const disk = new Disk();
+  disk.open().accept(PARTITION, tailOf(1, 5), false, ignore);
+  const store = disk.open();
+  disk.space = "none";
+  assert.ok(!store.promise(0, ballot(1), ignore));
+  assertLog(store.log(PARTITION), ballot(1), tailOf(1, 5));
+});
+
 test("rule L26: a log is damaged if its entries are not consecutive", () => {
   const disk = new Disk();
   const store = disk.open();
