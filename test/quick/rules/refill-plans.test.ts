@@ -468,8 +468,8 @@ test("refill: partitions without a complete replica are reported as lost, given 
   const restored = withRow.restart({ actor: 2 });
   restored.refill.onRestartSeen(restored.now);
   assert.deepEqual([sameDisk.lostCount, restored.lostCount], [0, 0]);
-  const told = [new Boot().connect("a"), refilled().restart().connect("a")].map((boot) =>
+  const reported = [new Boot().connect("a"), refilled().restart().connect("a")].map((boot) =>
     boot.connect("a", 2).sent.some(([, { kind }]) => kind === "restart-seen"),
   );
-  assert.deepEqual(told, [false, true]);
+  assert.deepEqual(reported, [false, true]);
 });

@@ -118,14 +118,14 @@ test("rule R6: a Redis run has one bucket and one kind of command, and no write 
 
 test("rule R6: the clients of a hot key share a run only with the same token and options", async (t) => {
   const { model, gateway, client, other } = await start(t);
-  const [timed, stranger] = [gateway.connect(), gateway.connect()];
+  const [timed, foreign] = [gateway.connect(), gateway.connect()];
   await timed.send("GRAMME.OPTIONS timeoutms 5000");
-  Object.defineProperty(stranger.session, "client", { value: { token: "stranger" } });
+  Object.defineProperty(foreign.session, "client", { value: { token: "foreign" } });
   await client.send("APPEND a 1");
   await other.send("APPEND a 2");
   await client.send("GET a");
   await timed.send("APPEND a 3");
-  await stranger.send("APPEND a 4");
+  await foreign.send("APPEND a 4");
   assert.deepEqual(model.openTexts, ["append a 1", "append a 3", "append a 4"]);
   await model.serve();
   const { text, client: sender } = model.open[2]!;
@@ -137,7 +137,7 @@ test("rule R6: the clients of a hot key share a run only with the same token and
   );
   assert.deepEqual(
     [model.open[0]!.request.timeoutMs, model.open[1]!.client!.token],
-    [5000, "stranger"],
+    [5000, "foreign"],
   );
   await model.serveAll();
   assert.equal(gateway.state.runsInFlight.size, 0);
