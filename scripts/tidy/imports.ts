@@ -41,6 +41,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "wire",
     "node feed",
     "routing",
+    "cross-partition",
     "dynamo commit-log cluster repair replica",
     "plans",
     "quorum journal",

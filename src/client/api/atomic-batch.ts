@@ -12,6 +12,7 @@ import {
   writtenItemsOf,
   commandItem,
 } from "../../core/protocol/atomic-batch.ts";
+import { homeKeyOf } from "../../core/protocol/batch-parts.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
@@ -111,7 +112,7 @@ export async function sendAtomicBatch<T>(
   readConflict?: (encoded: Uint8Array) => T,
 ): Promise<T> {
   checkAtomicBatchSize(batch);
-  const ref = { ...bucket, key: batchKeysOf(batch)[0]! };
+  const ref = { ...bucket, key: homeKeyOf(bucket.scope.backend.layout?.()?.partitioner, batch) };
   const request = { operation: "batch", body: batch } as const;
   const readResult = (done: SuccessOutcome): T => {
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
@@ -133,8 +134,8 @@ export function readAtomicResults(
   const results = done.kind === "result" ? decodeAtomicResults(done.result.slice()) : undefined;
   assert(results?.length === types.length, "the response to an atomic batch cannot be decoded");
   const receipt = receiptOf(done.receipt);
-  const fencingToken = fencingTokenOf(done);
-  return results.map(({ existed, context, version }, index) => {
+  const ofBatch = fencingTokenOf(done);
+  return results.map(({ existed, context, version, token: fencingToken = ofBatch }, index) => {
     const type = types[index]!;
     if (type !== "put") return type === "add" ? { type } : { type, existed };
     return {

@@ -8,23 +8,17 @@
  * Reads are not a snapshot, so a callback can see a state that never existed, and throw because of
  * it. Its error is therefore passed on only if its reads are still current.
  */
-import {
-  type AtomicBatch,
-  batchKeysOf,
-  decodeConflict,
-  type TurnRequest,
-} from "../../core/protocol/atomic-batch.ts";
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import { checkOptions, invalidOption, type ReadWriteOptions } from "../request/call-options.ts";
 import { aborted, clockOf, closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { refuseInCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
-import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import type { StoreScope } from "./store-scope.ts";
 import type { BucketRef } from "./key-request.ts";
-import { type Conflict, type KeyRead, TransactionAttempt } from "./transaction-attempt.ts";
+import { type Conflict, TransactionAttempt } from "./transaction-attempt.ts";
+import { TransactionTurns } from "./transaction-turns.ts";
 import type { Key } from "../../core/model/keys/key.ts";
 
 export interface TransactionJob<Result> {
@@ -63,12 +57,14 @@ export async function runTransaction<Result>(job: TransactionJob<Result>): Promi
   const { bucket, options, budget } = job;
   const clock = clockOf(bucket.scope);
   const retries = new ConflictRetries(options.retries ?? CONFLICT_RETRIES_DEFAULT, clock.random());
+  const turns = new TransactionTurns(job);
   for (let known: Conflict | undefined; ;) {
     if (bucket.scope.isClosed) throw closed();
     if (options.signal?.aborted === true) throw aborted(options.signal);
     const ended = await runAttempt(
       job,
       retries,
+      turns,
       new TransactionAttempt(bucket, options, budget, known),
     );
     if ("result" in ended) return ended.result;
@@ -80,6 +76,7 @@ export async function runTransaction<Result>(job: TransactionJob<Result>): Promi
 async function runAttempt<Result>(
   job: TransactionJob<Result>,
   retries: ConflictRetries,
+  turns: TransactionTurns,
   attempt: TransactionAttempt,
 ): Promise<{ readonly result: Result } | { readonly conflict: Conflict }> {
   const { run, onlyKey } = job;
@@ -100,65 +97,32 @@ async function runAttempt<Result>(
   const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
   if ("result" in ended && attempt.hasWrites) {
-    conflict = await sendInTurn(job, attempt, batch, turn);
-  } else if (isValidated) conflict = await sendInTurn(job, attempt, onlyChecks, turn);
+    try {
+      conflict = await turns.send(attempt, batch, turn);
+    } catch (error) {
+      // The items of one part can fail before the checks of a later part have run.
+      if (!isFailureOfItem(error) || !turns.isDivided(batch)) throw error;
+      conflict = await turns.send(attempt, onlyChecks, turn);
+      ended = { error };
+    }
+  } else if (isValidated) conflict = await turns.send(attempt, onlyChecks, turn);
   else if (turn.isRerun && failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
-    await sendInTurn(job, attempt, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
-  }
+    await turns.send(attempt, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
+  } else if (turn.isRerun) await turns.endClaims();
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;
   return ended;
-}
-
-/** Sends the batch until it has had its turn. Returns undefined if its checks have held. */
-async function sendInTurn(
-  { bucket, options, budget, queue }: TransactionJob<unknown>,
-  attempt: TransactionAttempt,
-  batch: AtomicBatch,
-  turn: TurnRequest,
-): Promise<Conflict | undefined> {
-  const [key] = batchKeysOf(batch);
-  if (key === undefined) return undefined;
-  const clock = clockOf(bucket.scope);
-  const sentAt = clock.now();
-  const send = (): Promise<Conflict | "waiting" | undefined> =>
-    sendAtomicBatch(
-      attempt.refOf(key),
-      { ...batch, turn: { ...turn, waitedMs: Math.floor(clock.now() - sentAt) } },
-      budget.withRemaining(options),
-      () => undefined,
-      (encoded) => (encoded.length === 0 ? "waiting" : readConflict(batch, encoded)),
-    );
-  // In a long queue, only the store's oldest batch keeps asking. An update has locked `key` itself.
-  const lock = `turn of ${key}`;
-  const isQueued = batch.items.length > 0;
-  const isBehind = isQueued && !turn.isRerun && turn.turnMs > 0 && queue.isLocked(lock);
-  let answer = isBehind ? ("waiting" as const) : await send();
-  // Transactions that only read share their turns, so each of them keeps asking.
-  if (!isQueued) while (answer === "waiting") answer = await send();
-  if (answer !== "waiting") return answer;
-  await queue.acquire(lock, options.signal, budget.deadlineAt);
-  try {
-    while (answer === "waiting") answer = await send();
-    return answer;
-  } finally {
-    queue.release(lock);
-  }
-}
-
-function readConflict({ checks }: AtomicBatch, encoded: Uint8Array): Conflict {
-  const current = new Map<Key, KeyRead>();
-  for (const { index, version, values } of decodeConflict(encoded.slice())!) {
-    if (values !== undefined) current.set(checks[index]!.key, { values, version });
-  }
-  return current;
 }
 
 /** Whether an inconsistent earlier read can have caused this failure of a read or a write. */
 function dependsOnData(error: unknown): boolean {
   if (!GrammeError.is(error)) return true;
   return ["WRONG_TYPE", "NOT_A_NUMBER", "INVALID_ARGUMENT", "CODEC_FAILED"].includes(error.code);
+}
+
+function isFailureOfItem(error: unknown): boolean {
+  return GrammeError.is(error) && (dependsOnData(error) || error.code === "UNIQUE_VIOLATION");
 }
 
 function contended(key: Key | undefined): GrammeError {

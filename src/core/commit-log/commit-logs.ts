@@ -35,6 +35,7 @@
 import { Deadline, type DeadlineTarget } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import type { ActorId } from "../model/causality/actor.ts";
+import { isReserved } from "../model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
@@ -58,6 +59,7 @@ import {
   type LogAccept,
   type LogEnvelope,
   type LogMessage,
+  type LogTail,
   entryBytes,
   handlingMs,
   NO_ENTRY,
@@ -113,7 +115,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   readonly #env: LogEnv;
   readonly #leaders: Map<number, Leader> = new Map();
   readonly #currentKeys: CurrentKeys = new CurrentKeys();
-  /** The partitions whose logs may have rows. */
+  /** The partitions whose logs may have rows or holds. */
   readonly #unsettled: Set<number> = new Set();
   readonly #deadline: Deadline = new Deadline(this);
   readonly #deferred: ((now: Instant) => void)[] = [];
@@ -149,7 +151,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       canVote: (partition) => this.#canVote(partition),
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
-      defer: (task) => this.#deferred.push(task),
+      defer: (task) => this.defer(task),
       onFull: (now) => (this.#fullUntil = now + FULL_MS),
     };
     this.#waiting = new WaitingEntries(deps.deadlines, deps.sliceRows, (now, waiting) => {
@@ -200,8 +202,11 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
 
   /** Whether the local row of a key can answer a get, with no confirmation and no wait. */
   isFinal(partition: number, key: Key): boolean {
+    const term = this.termOf(partition);
     // Rule L38: Any other voter may have elected another leader, and a crash could undo the row.
-    if (this.termOf(partition)?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
+    if (term?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
+    // X2: The row of a held scope may lack an acknowledged transaction.
+    if (term.holds.ofKey(this.#env.layout().partitioner, key) || isReserved(key)) return false;
     // Rule L43: A large entry may have reached some of its rows, and not this one.
     return !this.#env.pending.has(key) && !this.#env.layout().catalogue.isClosed(key);
   }
@@ -330,6 +335,11 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     }
   }
 
+  /** Runs the task at the end of the tick, before the messages of the logs are sent. */
+  defer(task: (now: Instant) => void): void {
+    this.#deferred.push(task);
+  }
+
   get needsFlush(): boolean {
     return this.#deferred.length > 0 || this.#outbox.length > 0;
   }
@@ -380,7 +390,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     const { layout, self, store, isUp, deadlines } = this.#env;
     for (const partition of this.#unsettled) {
       const { tail, writtenAt } = store.log(partition);
-      if (tail === undefined || tail.entry.rows.length + tail.previous.rows.length === 0) {
+      if (tail === undefined || isSettled(tail)) {
         this.#unsettled.delete(partition);
         continue;
       }
@@ -410,7 +420,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   }
 
   #onLogged(now: Instant, partition: number, rows: readonly RowDelta[]): void {
-    if (rows.length === 0) return;
+    // X12: A hold whose leader is gone needs a new term, even if no request arrives.
+    if (rows.length === 0 && isSettled(this.#env.store.log(partition).tail!)) return;
     // Rule L35: A collection that is under way may have asked `holds` before this entry arrived.
     for (const { key } of rows) this.#deps.onLogged(partition, key);
     this.#unsettled.add(partition);
@@ -481,6 +492,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       if (response.kind === "log-accepted" || response.kind === "log-confirmed") {
         response.root = this.#env.rootOf(partition);
       }
+      if (response.kind === "log-accepted") response.isBackedUp = this.#env.isBackedUp();
       this.#send(from, response);
     });
   }
@@ -509,4 +521,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   #sendEnvelope({ to, gcEpoch, messages }: OpenEnvelope): void {
     this.#deps.effects.send(to, { kind: "commit-log", gcEpoch, messages });
   }
+}
+
+function isSettled({ entry, previous }: LogTail): boolean {
+  return entry.rows.length + previous.rows.length + entry.holds.length === 0;
 }

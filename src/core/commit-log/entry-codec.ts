@@ -2,13 +2,14 @@
  * The encoding of a log entry, which is the same in a message and in a log's row. The leader
  * encodes an entry once, and every other node only copies those bytes.
  *
- *     │ token │ count × group size │ the rows of the groups │ stamp │ fence │ replies │
+ *     │ token │ count × group size │ the rows of the groups │ stamp │ fence │ replies │ holds │
  *       row: key · delta · result
  */
 import { allocTransient, ByteReader, ByteWriter } from "../base/bytes.ts";
 import { readBytes } from "../codec/field-codec.ts";
 import { key } from "../codec/schema.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import { NO_HOLDS, SCOPE_HOLD, type ScopeHold } from "../protocol/cross-partition.ts";
 import { entryBytes, type LogEntry } from "./messages.ts";
 
 /** The most bytes that an entry needs beside its groups, rows and replies. */
@@ -17,8 +18,8 @@ const HEAD_BYTES_MAX = 64;
 /** Returns the entry with its encoding. */
 export function withEncoding(entry: LogEntry): LogEntry & { readonly encoded: Uint8Array } {
   if (entry.encoded !== undefined) return entry as LogEntry & { readonly encoded: Uint8Array };
-  const { token, groupSizes, rows, stamp, fenceMs, replies } = entry;
-  const bytes = HEAD_BYTES_MAX + 3 * groupSizes.length + entryBytes(entry);
+  const { token, groupSizes, rows, stamp, fenceMs, replies, holds } = entry;
+  const bytes = HEAD_BYTES_MAX * (1 + holds.length) + 3 * groupSizes.length + entryBytes(entry);
   const writer = new ByteWriter(allocTransient(bytes));
   writer.varint(token);
   writer.varint(groupSizes.length);
@@ -31,7 +32,8 @@ export function withEncoding(entry: LogEntry): LogEntry & { readonly encoded: Ui
   writer.varint(stamp);
   writer.varint(fenceMs);
   writer.blob(replies);
-  return { token, groupSizes, rows, stamp, fenceMs, replies, encoded: writer.view() };
+  for (const hold of holds) SCOPE_HOLD.write(writer, hold);
+  return { token, groupSizes, rows, stamp, fenceMs, replies, holds, encoded: writer.view() };
 }
 
 /** Returns undefined if the bytes are malformed. The entry keeps them, so they must not change. */
@@ -54,7 +56,18 @@ export function decodeEntry(encoded: Uint8Array): LogEntry | undefined {
   const stamp = reader.varint();
   const fenceMs = reader.varint();
   const replies = readBytes(reader);
+  const holds = reader.remaining === 0 ? NO_HOLDS : readHolds(reader);
   return reader.finished
-    ? { token, groupSizes, rows, stamp, fenceMs, replies, encoded }
+    ? { token, groupSizes, rows, stamp, fenceMs, replies, holds, encoded }
     : undefined;
+}
+
+function readHolds(reader: ByteReader): readonly ScopeHold[] {
+  const holds = new Map<number, ScopeHold>();
+  while (reader.remaining > 0 && !reader.failed) {
+    const hold = SCOPE_HOLD.read(reader);
+    if (holds.has(hold.scope)) reader.fail();
+    holds.set(hold.scope, hold);
+  }
+  return [...holds.values()];
 }

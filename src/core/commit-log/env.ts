@@ -5,6 +5,7 @@ import type { Random } from "../base/random.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
 import type { RowDelta } from "../protocol/messages.ts";
+import type { HeldScope } from "../plans/held-scopes.ts";
 import type { PendingRows } from "./pending-rows.ts";
 import type { PromptPeers, ResendLimit } from "./voters.ts";
 import type { LogAcceptor, Refusal } from "./acceptor.ts";
@@ -29,6 +30,10 @@ export interface LogHost {
   readonly rootOf: (partition: number) => PartitionRoot;
   /** Keeps the rows of a chosen entry for a holder that is down. */
   readonly storeHint: (now: Instant, rows: readonly RowDelta[], target: NodeId) => void;
+  /** Reports a hold that this node has chosen or inherited as a leader. */
+  readonly onHeld: (now: Instant, held: HeldScope) => void;
+  /** Whether a backup may read the journals of this node. */
+  readonly isBackedUp: () => boolean;
 }
 
 export interface LogEnv extends LogHost {

@@ -77,6 +77,7 @@ export function keysToPrepare(
   for (const command of commands) {
     const { key } = command;
     if ((isUsual && isPlain(command)) || prepared.has(key)) continue;
+    if (term.holds.ofKey(env.layout().partitioner, key) !== undefined) break;
     const row = keys.row(key);
     // The earlier commands must not wait for such a key.
     if (row === DAMAGED || keys.isHeld(key)) break;
@@ -93,6 +94,7 @@ export class LaterCommands {
   readonly #write: RunWrite;
   readonly #commands: readonly ClientRequest[];
   readonly #staged: StagedCommits;
+  readonly #term: Term;
   readonly #hasCurrentRows: boolean;
   readonly #receipt: CoreReceipt;
   readonly #outcomes: Outcome[] = [];
@@ -115,6 +117,7 @@ export class LaterCommands {
     this.#write = write;
     this.#commands = commands;
     this.#staged = staged;
+    this.#term = term;
     this.#hasCurrentRows = hasCurrentRows(env, term, admitted.rowId.partition);
     this.#receipt = fullReceipt(env, admitted);
     this.#bytesLeft = Math.min(RESULT_BYTES_MAX, entryBytesMax(env) * ENTRY_RATIO);
@@ -171,6 +174,8 @@ export class LaterCommands {
   #mayRun(command: ClientRequest): boolean {
     const { env, admitted } = this.#write;
     const { operation, key } = command;
+    // X2: The request has waited only for the scope of its first command.
+    if (this.#term.holds.ofKey(env.layout().partitioner, key) !== undefined) return false;
     if (operation !== "put" && operation !== "delete") env.sizeLimits.onUse(this.#now, key);
     if (isReadOnly(operation)) return true;
     if (env.turns.find(this.#now, admitted, key) !== undefined) return false;

@@ -128,6 +128,8 @@ export class ScriptedLeader {
       promptPeers: new PromptPeers(),
       resends: new ResendLimit(),
       isVolatile: false,
+      onHeld: () => {},
+      isBackedUp: () => false,
       pending: new PendingRows((key, added) => void (added ?? this.events.push(`undone ${key}`))),
       random: { integer: () => 0 } as unknown as LogEnv["random"],
       gcEpoch: () => this.gcEpoch,
@@ -298,6 +300,7 @@ export function tailOf(counter: number, sequence: number, previous: string, last
     stamp: 0,
     fenceMs: 0,
     replies: EMPTY_BYTES,
+    holds: [],
   });
   return {
     ballot: { counter, proposer: 0 },

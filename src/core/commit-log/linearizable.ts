@@ -25,12 +25,13 @@ import type { Instant } from "../base/instant.ts";
 import type { LogRow } from "../journal/written-row.ts";
 import type { Key } from "../model/keys/key.ts";
 import { entryBytesMax } from "../plans/draft.ts";
+import type { HeldScope } from "../plans/held-scopes.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
 import { STILL_WAITING, transactionOf } from "../plans/turns.ts";
 import type { CallReply } from "../protocol/call-id.ts";
-import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
-import { type ClientRequest, NO_COMMANDS } from "../protocol/requests.ts";
+import { type Failed, failed, KEYS_BUSY_DETAIL, type Outcome } from "../protocol/outcomes.ts";
+import { type ClientRequest, NO_COMMANDS, resolvesHold, stepOf } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
 import type { RequestChanges } from "../quorum/env.ts";
@@ -57,6 +58,11 @@ const REROUTE_MS = 500;
 const VOTERS_MS = 50;
 /** The part of its timeout for which a new write waits to be sent. */
 const REFUSAL_RATIO = 3 / 4;
+/**
+ * A part of a transaction across partitions waits this long for holds, because its home may hold
+ * other scopes meanwhile. No request waits for a `stuck` hold, or they would fill the node.
+ */
+const HOLD_MS = { part: 250, stuck: 1_000, retry: 20 };
 const NO_KEYS: readonly Key[] = [];
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
@@ -79,6 +85,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** See `encodeAhead`. */
   #encoded: Map<RowChange, LogRow> | undefined = undefined;
   #expiredInRanges: readonly Key[] = NO_KEYS;
+  /** Since when the request has waited for held scopes. */
+  #heldSince: Instant | undefined = undefined;
   /** The later commands of the run, and those of their keys that the prepare includes. */
   readonly #later: readonly ClientRequest[];
   #laterKeys: readonly Key[] | undefined = undefined;
@@ -146,7 +154,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
    */
   get #mayReroute(): boolean {
     const { env, admitted } = this;
-    if (admitted.onOutcome !== undefined) return false;
+    if (admitted.onOutcome !== undefined && admitted.request.forwarded) return false;
     return admitted.replicas[0] !== env.self && env.layout().regions.length > 1;
   }
 
@@ -179,6 +187,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (term.isOver) return this.#startOver(now);
     // Rule L15: A replica that has been disconnected may be back with an empty disk.
     if ((this.#readable & ~term.responders) !== 0) return this.#startOver(now);
+    // X2: The rows of a held scope may lack a committed transaction, whose deltas rest on them.
+    const held = term.holds.size > 0 ? this.#holdOf(term) : undefined;
+    if (held !== undefined) return this.#awaitRelease(now, held);
+    this.#heldSince = undefined;
     if (this.#keys === undefined && mayRunPlain(this, term)) {
       // Rule L22: The put may have been proposed or chosen already.
       if (!this.isFirstOfCall(now)) return;
@@ -186,6 +198,24 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       if (result !== undefined) return this.#onPlanned(now, result, NO_READS);
     }
     this.#prepare(now, term);
+  }
+
+  #holdOf({ holds }: Term): HeldScope | undefined {
+    const { request } = this.admitted;
+    return resolvesHold(request)
+      ? undefined
+      : holds.ofKey(this.env.layout().partitioner, request.key);
+  }
+
+  /** The hold resumes its waiters at intervals too (`cross-partition/steps.ts`). */
+  #awaitRelease(now: Instant, held: HeldScope): void {
+    const waitedMs = now - (this.#heldSince ??= now);
+    const isLate = waitedMs >= HOLD_MS.part && stepOf(this.admitted.request) !== undefined;
+    if (!isLate && now < held.since + HOLD_MS.stuck) return this.keys.awaitHold(now, held.waiters);
+    const detail =
+      `node ${this.env.self} ${KEYS_BUSY_DETAIL}, because a transaction across partitions holds ` +
+      "their slot or group; nothing was written, so retry, or see gramme status";
+    this.finish(now, failed("OVERLOADED", detail, { needed: 1, retryAfterMs: HOLD_MS.retry }));
   }
 
   /** Step 2: Brings the rows of the plan up to date, and looks for a stored reply of the call. */
@@ -281,6 +311,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #runPlan(now: Instant, term: Term, reads: Reads): void {
     const { plan } = this;
     const expired = this.expiredKeys(reads.keys, reads.runAtMs);
+    for (const key of expired) {
+      const held = term.holds.ofKey(this.env.layout().partitioner, key);
+      // X2: The key is in another scope than the request, and an intent may keep it alive.
+      if (held !== undefined) return this.#awaitRelease(now, held);
+    }
     const written = plan.writes(this);
     if (this.keys.awaitTurns(now, written)) return;
     const writes = expired.length > 0 || written.length > 0;
@@ -346,8 +381,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       commands.length > 0 || (this.#keys?.hasPending ?? env.pending.has(rowId.key));
     const staged = new StagedCommits(env, rowId.partition);
     let outcome = result as Outcome;
+    const holdChange = result.kind === "commit" ? result.holdChange : undefined;
     if (result.kind === "commit") {
-      const problem = staged.add(now, request, result.changes, this.#rowsOf(result));
+      const { changes, mayUseReserve } = result;
+      const problem = staged.add(now, request, changes, this.#rowsOf(result), mayUseReserve);
       if (problem !== undefined) return this.#refuse(now, problem);
       // The log makes a commit visible to every later request, as if all replicas had stored it.
       outcome = result.onQuorum(receiptOf(this, 0, -1, 1), { admitted, failed: 0 }) as Outcome;
@@ -355,8 +392,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (commands.length > 0) {
       outcome = new LaterCommands(now, this, this.#term!, commands, staged).run(outcome);
     }
-    if (staged.rows.length === 0) return this.#confirm(now, outcome, reads);
-    this.#propose(now, staged, isDependent, outcome);
+    if (staged.rows.length === 0 && !holdChange) return this.#confirm(now, outcome, reads);
+    this.#propose(now, staged, isDependent, outcome, holdChange);
     this.plan.onCommitted?.(now);
   }
 
@@ -376,12 +413,15 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     staged: StagedCommits,
     isDependent: boolean,
     outcome: Outcome | undefined,
+    holdChange?: Commit["holdChange"],
   ): void {
     const { env, admitted } = this;
     const { changes, rows, groupSizes, onlyDeletes } = staged;
     const term = this.#term!;
     assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
-    this.#staged = staged;
+    // The room that an intent has reserved under a size limit is used only by its finish.
+    if (holdChange?.kind === "take") holdChange.held.onReleased.push(() => staged.release());
+    else this.#staged = staged;
     this.#freeEntries = this.#keys?.keepEntries();
     this.#phase = "proposed";
     admitted.timer.begin(now, "replicas");
@@ -396,6 +436,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       groupSizes: outcome && laterOutcomesOf(outcome).length > 0 ? groupSizes : undefined,
       reply,
       onlyDeletes,
+      holdChange,
       isDependent,
       deadlineAt: this.#deadlineAt,
       onSend: () => {
@@ -405,8 +446,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#mayHaveWritten ||= outcome !== undefined;
         return true;
       },
+      // X3: Only an entry can store a hold, or its end.
       onDirect:
-        mayBeDirect(admitted.request.call) && isOneWrite
+        mayBeDirect(admitted.request.call) && isOneWrite && holdChange === undefined
           ? () => {
               this.#releaseReservations();
               if (outcome !== undefined) this.#onDirect();
@@ -414,7 +456,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
           : undefined,
       done: (at, fate, token, accepted) => {
         assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
-        assert(fate !== "chosen" || token > tokenBefore, "a commit has the old token {}", token);
+        const isNew = fate !== "chosen" || rows.length === 0 || token > tokenBefore;
+        assert(isNew, "a commit has the old token {}", token);
         this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
@@ -435,7 +478,17 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       return this.finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
     }
     if (fate === "dropped") return this.#startOver(now);
-    this.finish(now, outcome);
+    this.#finishChosen(now, outcome);
+  }
+
+  #finishChosen(now: Instant, outcome: Outcome): void {
+    if (!this.plan.awaitsJournals || outcome.kind === "failed") return this.finish(now, outcome);
+    this.#phase = "waiting";
+    this.#term!.awaitJournals(now, (at, isJournaled) => {
+      if (this.hasResponded) return;
+      const detail = "the term has ended before a majority had journaled the step";
+      this.finish(at, isJournaled ? outcome : failed("OUTCOME_UNKNOWN", detail));
+    });
   }
 
   /** Steps 4 and 5 without a commit: The outcome holds only if no other node has led meanwhile. */
@@ -453,7 +506,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       if (this.hasResponded) return;
       // Rule L13: Another node may have led before the plan ran, so its outcome may be stale.
       if (fate !== "chosen") this.#startOver(at);
-      else this.finish(at, withReceipt(result, receiptOf(this, token, voters, 0)));
+      else this.#finishChosen(at, withReceipt(result, receiptOf(this, token, voters, 0)));
     };
     this.#phase = "waiting";
     timer.begin(now, "replicas");

@@ -57,7 +57,15 @@ function entryOf(number: number): LogEntry {
     return { key: keyOf("bucket", `k${at}`), delta: Uint8Array.of(number, at), result };
   });
   const replies = Uint8Array.of(number);
-  return { token: 10 * number, groupSizes: [2, 1], rows, stamp, fenceMs: 77 + number, replies };
+  return {
+    token: 10 * number,
+    groupSizes: [2, 1],
+    rows,
+    stamp,
+    fenceMs: 77 + number,
+    replies,
+    holds: [],
+  };
 }
 
 function tailOf(counter: number, sequence: number, number = sequence): LogTail {

@@ -23,6 +23,7 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { CallId } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import { NO_HOLDS, type ScopeHold } from "../protocol/cross-partition.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../protocol/ballot.ts";
 
@@ -39,6 +40,8 @@ export interface LogEntry {
   readonly fenceMs: number;
   /** The replies of its calls. See `reply-store.ts`. */
   readonly replies: Uint8Array;
+  /** The scopes that transactions across partitions hold after this entry. */
+  readonly holds: readonly ScopeHold[];
   /** See `entry-codec.ts`. An entry never has views of a receive buffer, so it can be kept. */
   readonly encoded?: Uint8Array;
 }
@@ -51,6 +54,7 @@ export const NO_ENTRY: LogEntry = {
   stamp: 0,
   fenceMs: 0,
   replies: EMPTY_BYTES,
+  holds: NO_HOLDS,
 };
 
 /** Divides a list that has one item for each row of the entry into its groups. */
@@ -124,6 +128,8 @@ interface Vote extends OfBallot {
 export interface LogAccepted extends Vote {
   readonly kind: "log-accepted";
   readonly sequence: number;
+  /** Whether a backup may read the voter's journals. See `Term.awaitJournals`. */
+  isBackedUp?: boolean;
 }
 
 export interface LogConfirm extends LeaderRequest {

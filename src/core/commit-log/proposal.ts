@@ -2,6 +2,7 @@
 import type { Instant } from "../base/instant.ts";
 import type { CallReply } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import type { HoldChange } from "../plans/held-scopes.ts";
 import type { PlannedWrite } from "../plans/plan.ts";
 import type { CoreReceipt } from "../protocol/outcomes.ts";
 import type { RowChange } from "../protocol/row-change.ts";
@@ -22,6 +23,9 @@ export interface LogProposal {
   /** Undefined if the request has no call ID. */
   readonly reply: CallReply | undefined;
   readonly onlyDeletes: boolean;
+  readonly holdChange?: HoldChange | undefined;
+  /** Set if it needs an entry even without changes and without a reply. */
+  readonly needsEntry?: boolean;
   /** Whether the plan has seen pending changes. It is then dropped if an earlier proposal is. */
   readonly isDependent: boolean;
   /** The time after which nobody waits for the fate. */

@@ -47,17 +47,18 @@ export class StagedCommits {
 
   /**
    * Adds the commit of a command, or returns the reason why it cannot be proposed. `command` is
-   * undefined for the removal of expired or obsolete data.
+   * undefined for the removal of expired or obsolete data. See `Commit.mayUseReserve`.
    */
   add(
     now: Instant,
     command: ClientRequest | undefined,
     changes: readonly RowChange[],
     rows: readonly LogRow[],
+    mayUseReserve?: boolean,
   ): Failed | undefined {
     const env = this.#env;
     const { groupSizes } = this;
-    const onlyDeletes = command === undefined || changes.every(isDelete);
+    const onlyDeletes = mayUseReserve ?? (command === undefined || changes.every(isDelete));
     const bytes = this.bytes + deltaBytes(rows);
     const problem =
       checkSize(env, bytes) ??
@@ -125,7 +126,7 @@ export function deltaBytes(rows: readonly LogRow[]): number {
   return bytes;
 }
 
-function isDelete(change: RowChange): boolean {
+export function isDelete(change: RowChange): boolean {
   if (change.overwrite !== undefined) return false;
   return !change.isMinted || keyExpiryOf(change.delta) === ENDED_MS.deleted;
 }

@@ -10,7 +10,8 @@
  * A commit may build on those before it in the queue or in flight. It is dropped if one of them is.
  *
  * An idle leader proposes empty entries. The first one gets the last commit into the rows of the
- * other holders, and the second one out of their logs, where it would block tombstone GC.
+ * other holders, and the second one out of their logs, where it would block tombstone GC. It
+ * goes on while a scope is held, because the others would take its log for abandoned.
  */
 import { assert } from "../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../base/deadlines.ts";
@@ -20,6 +21,8 @@ import type { NodeId } from "../model/node-id.ts";
 import { type Ballot, isSameBallot } from "../protocol/ballot.ts";
 import { type CallId, isSameCall } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import { type HeldScope, HeldScopes } from "../plans/held-scopes.ts";
+import type { ScopeHold } from "../protocol/cross-partition.ts";
 import type { LogProposal, ProposalFate } from "./proposal.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import type { MergeResult, PlannedRows } from "./acceptor.ts";
@@ -50,6 +53,8 @@ const HEDGE_MS = 10;
 const ALL_VOTERS = -1;
 /** How long a leader is idle before its first and its second empty entry. */
 const IDLE_MS = { merge: 100, forget: 500 };
+/** A request of `awaitJournals` is dropped if no entry could start for this long. */
+const JOURNALS_WAIT_MS = 5_000;
 /** Leaves half of the safe integers to a log whose leader has an absurd clock. */
 const POSITION_MAX = 2 ** 52;
 
@@ -64,6 +69,7 @@ interface Round {
   readonly canUseReserve: boolean;
   accepted: number;
   full: number;
+  isBackedUp?: boolean;
 }
 
 /** An inherited entry has no changes. */
@@ -104,6 +110,7 @@ export class Term implements DeadlineTarget {
   readonly agreement: TermAgreement;
   /** Whether this node is the only voter, so that no other node can take the ballot. */
   readonly isSoleVoter: boolean;
+  readonly holds: HeldScopes = new HeldScopes();
   sequence = 0;
   /** No chosen commit has a higher fencing token, and every later one does. */
   token = 0;
@@ -145,6 +152,8 @@ export class Term implements DeadlineTarget {
   #resentMs = 0;
   /** The highest token that the last entry of this term has reserved for direct commits. */
   #directTokenMax = 0;
+  /** Whether a backup may read a voter that has accepted the latest entry. */
+  #isBackedUp = false;
 
   constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters, roundMs: number) {
     this.#roundMs = roundMs;
@@ -228,10 +237,34 @@ export class Term implements DeadlineTarget {
     const call = proposal.reply?.call;
     if (call?.isResent === true) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
     this.#queue.push(proposal);
+    // X2: The next plan must not see the scope, although the prepare is not chosen yet.
+    if (proposal.holdChange?.kind === "take") this.holds.take(proposal.holdChange.held);
     if (this.#round !== undefined) return;
     // The turn in which a large commit is made has no time left to encode its entry.
     if (proposal.rows.length <= ENTRY_SLICES * this.#env.sliceRows) this.#defer();
     else this.#env.deadlines.deferSlice(now, { onDeadline: () => this.#defer() });
+  }
+
+  /**
+   * Calls `done` once every backup that gets a later commit of any log also has the chosen entries
+   * of this one, or with false if the term ends before. That may be at once.
+   *
+   * An entry is at first only in the journal of its leader, whose disk can be lost. When the next
+   * one is chosen, a majority has journaled it. A backup reads a member of every majority, so that
+   * is unnecessary if it reads none of the voters that have chosen the entry.
+   */
+  awaitJournals(now: Instant, done: (now: Instant, isJournaled: boolean) => void): void {
+    if (!this.#isBackedUp || this.isSoleVoter) return done(now, true);
+    if (this.isOver) return done(now, false);
+    const empty = { changes: [], rows: [], reply: undefined, onlyDeletes: true };
+    this.propose(now, {
+      ...empty,
+      needsEntry: true,
+      isDependent: false,
+      deadlineAt: now + JOURNALS_WAIT_MS,
+      onSend: () => true,
+      done: (at, fate) => done(at, fate === "chosen"),
+    });
   }
 
   /** Whether a direct commit would be the next commit of the log now. */
@@ -283,6 +316,7 @@ export class Term implements DeadlineTarget {
     // Rule L8: The acceptance of an earlier entry says nothing about the one in flight.
     if (round?.sequence !== response.sequence) return;
     round.accepted |= bit;
+    if (response.isBackedUp === true) round.isBackedUp = true;
     this.#env.resends.onAnswered(from, this.#sentAt);
     // Rule L7: Every later election hears of an entry that a quorum has accepted.
     if (!this.isMerging && this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
@@ -322,6 +356,7 @@ export class Term implements DeadlineTarget {
     // Rule L21: The next leader may inherit the entry in flight, but never a queued commit.
     this.#drop(sent?.proposals ?? [], "unknown");
     this.#drop(this.#queue.splice(0));
+    for (const held of this.holds.all) this.#release(held);
     this.#env.defer((at) => {
       for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
       this.#resumeWaiters(at);
@@ -370,7 +405,6 @@ export class Term implements DeadlineTarget {
    * a confirmation like any read, and an entry would delay the next commit by a write to the disks.
    */
   #confirmQueued(now: Instant): void {
-    const needsEntry = ({ rows, reply }: LogProposal): boolean => rows.length > 0 || !!reply;
     if (this.#queue.length === 0 || this.#queue.some(needsEntry)) return;
     const { token, responders } = this;
     for (const proposal of this.#queue.splice(0)) {
@@ -465,7 +499,9 @@ export class Term implements DeadlineTarget {
     const previous = tail.entry;
     // Rule L20: The clock may be behind that of an earlier leader. It matters only after a reset.
     const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
-    const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, proposals);
+    // X3: The next leader finds only the last entry for sure, so that entry lists all holds.
+    const holds = this.holds.listAfter(proposals);
+    const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, holds, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
     this.#start(now, {
@@ -700,6 +736,8 @@ export class Term implements DeadlineTarget {
       this.end(now);
       env.pending.drop(changes);
     } else env.pending.remove(changes);
+    this.#isBackedUp = round.isBackedUp === true || env.isBackedUp();
+    if (!this.isOver) this.#onHoldsChosen(now, round);
     for (let at = 0; at < proposals.length; at++) {
       proposals[at]!.done(now, "chosen", tokens[at]!, accepted);
     }
@@ -715,9 +753,29 @@ export class Term implements DeadlineTarget {
     this.#owner.onLeading(now);
   }
 
+  #onHoldsChosen(now: Instant, { entry, proposals }: Round): void {
+    if (!this.isLeading) {
+      // X3: The home of an inherited hold may have committed, or may still do so.
+      this.holds.inherit(now, entry.holds);
+      for (const held of this.holds.all) this.#env.onHeld(now, held);
+    }
+    for (const { holdChange } of proposals) {
+      if (holdChange?.kind === "take") this.#env.onHeld(now, holdChange.held);
+      // X2: Ranges and indexes show only the rows, so the hold lasts until those have the deltas.
+      else if (holdChange !== undefined) this.#release(holdChange.held);
+    }
+  }
+
+  #release(held: HeldScope): void {
+    if (this.holds.release(held)) this.#env.defer((now) => held.waiters.release(now));
+  }
+
   #drop(proposals: readonly LogProposal[], fate: ProposalFate = "dropped"): void {
     if (proposals.length === 0) return;
     this.#env.pending.drop(changesOf(proposals));
+    for (const { holdChange } of proposals) {
+      if (holdChange?.kind === "take") this.#release(holdChange.held);
+    }
     this.#env.defer((now) => {
       for (const proposal of proposals) proposal.done(now, fate, 0, 0);
     });
@@ -743,7 +801,9 @@ export class Term implements DeadlineTarget {
     const { deadlines, store } = this.#env;
     const { entry, previous } = store.log(this.#owner.partition).tail!;
     if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
-    else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
+    else if (previous.rows.length + entry.holds.length > 0) {
+      deadlines.set(this.#idle, now + IDLE_MS.forget);
+    }
   }
 }
 
@@ -753,6 +813,11 @@ export class Term implements DeadlineTarget {
  */
 export function positionAt(wallMs: number): number {
   return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
+}
+
+function needsEntry(proposal: LogProposal): boolean {
+  const { rows, reply, holdChange } = proposal;
+  return rows.length > 0 || !!reply || !!holdChange || proposal.needsEntry === true;
 }
 
 function bytesOf({ rows, reply }: LogProposal): number {
@@ -778,6 +843,7 @@ function entryOf(
   token: number,
   stamp: number,
   lastFenceMs: number,
+  holds: readonly ScopeHold[],
   proposals: readonly LogProposal[],
 ): Pick<Round, "entry" | "tokens"> {
   const rows: LogRow[] = [];
@@ -797,5 +863,8 @@ function entryOf(
     return token + groupSizes.length - 1;
   });
   const replies = encodeReplies(proposals, tokens);
-  return { entry: withEncoding({ token, groupSizes, rows, stamp, fenceMs, replies }), tokens };
+  return {
+    entry: withEncoding({ token, groupSizes, rows, stamp, fenceMs, replies, holds }),
+    tokens,
+  };
 }

@@ -55,6 +55,12 @@ export class JournalAppender {
     this.#activation = activation;
   }
 
+  /** Whether any journal is on. */
+  get isOn(): boolean {
+    this.#activation.applyIfDue();
+    return this.#store.on.size > 0;
+  }
+
   /** Whether a write of this key must go through `persist`. */
   covers(key: Key): boolean {
     this.#activation.applyIfDue();

@@ -657,6 +657,8 @@ function createLogs(
     onResponse: (peer) => node.coordinator.silence.onResponse(peer),
     stamp: (now) => node.journals.appender.stampOf(now, now),
     storeHint: (now, rows, target) => node.handoff.storeLocalHint(now, rows, target, now),
+    onHeld: (now, held) => node.coordinator.crossPartition.steps.watch(now, held),
+    isBackedUp: () => node.journals.appender.isOn,
     onLogged: (partition, key) => node.tombstoneGc.onHeld(partition, key),
   });
 }

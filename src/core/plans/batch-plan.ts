@@ -72,6 +72,13 @@ import {
 } from "./value-plan.ts";
 import type { PlanEnv } from "./env.ts";
 
+/** A batch whose checks hold, and the views on which they have run. */
+interface CheckedBatch {
+  readonly draft: Draft;
+  readonly views: ReadonlyMap<Key, DraftKey>;
+  readonly onViews: readonly OpenedItem[];
+}
+
 const EMPTY_BATCH: OpenedBatch = { checks: [], items: [] };
 
 export class BatchPlan implements Plan {
@@ -88,7 +95,8 @@ export class BatchPlan implements Plan {
   constructor(env: PlanEnv, admitted: AdmittedRequest) {
     const batch = openBatch(env, admitted);
     this.#invalid = "kind" in batch ? batch : undefined;
-    const { checks, items, preview } = (this.#batch = "kind" in batch ? EMPTY_BATCH : batch);
+    this.#batch = "kind" in batch ? EMPTY_BATCH : batch;
+    const { checks, items, preview, turn, claim, claimed } = this.#batch;
     const itemKeys = new Set(items.map(({ key }) => key));
     this.#ranges = checks.filter(isRangeCheck);
     const ofIndexes = checks.filter(({ index }) => index !== undefined);
@@ -97,8 +105,8 @@ export class BatchPlan implements Plan {
     this.#keys = [
       ...new Set([...itemKeys, ...this.#checkedKeys, ...(preview ? [preview.key] : [])]),
     ];
-    this.#writes = preview === undefined ? [...itemKeys] : [];
-    this.#turn = this.#batch.turn && new TurnWait(env, this.#batch.turn);
+    this.#writes = claimed ?? (preview === undefined ? [...itemKeys] : []);
+    this.#turn = turn && new TurnWait(env, turn, claim);
   }
 
   reads(_now: Instant, write: PlannedWrite): Reads {
@@ -129,6 +137,19 @@ export class BatchPlan implements Plan {
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    const checked = this.#runChecks(now, write);
+    if (checked === undefined || "kind" in checked) return checked;
+    return write.keys.inSteps(now, () => this.#apply(now, write, checked));
+  }
+
+  /** Returns the failure with which `run` would end before its items, if there is one. */
+  precheck(now: Instant, write: PlannedWrite): Failed | undefined {
+    const checked = this.#runChecks(now, write);
+    return checked !== undefined && "kind" in checked ? checked : undefined;
+  }
+
+  /** Returns undefined while the batch waits for its turn. */
+  #runChecks(now: Instant, write: PlannedWrite): CheckedBatch | Failed | undefined {
     const { env, admitted } = write;
     const used = this.#invalid ?? this.#usedKeys(write);
     if ("kind" in used) return used;
@@ -149,17 +170,13 @@ export class BatchPlan implements Plan {
       const answer = this.#turn.ask(now, write, this.#writes, conflict ? this.#batch.checks : []);
       if (answer !== "go") return answer;
     }
-    return (
-      conflict ?? write.keys.inSteps(now, () => this.#apply(now, write, draft, views, onViews))
-    );
+    return conflict ?? { draft, views, onViews };
   }
 
   *#apply(
     now: Instant,
     write: PlannedWrite,
-    draft: Draft,
-    views: ReadonlyMap<Key, DraftKey>,
-    onViews: readonly OpenedItem[],
+    { draft, views, onViews }: CheckedBatch,
   ): Steps<Commit | Outcome> {
     const { env, admitted } = write;
     const { preview } = this.#batch;
@@ -192,7 +209,7 @@ export class BatchPlan implements Plan {
 
   /** Returns a failure unless all checks hold. */
   check(write: PlannedWrite, views: ReadonlyMap<Key, DraftKey>): Failed | undefined {
-    const { checks } = this.#batch;
+    const { checks, claim } = this.#batch;
     const failedChecks: FailedCheck[] = [];
     let bytesLeft = write.env.config.valueBytesMax;
     for (const [index, check] of checks.entries()) {
@@ -201,20 +218,12 @@ export class BatchPlan implements Plan {
         ? rangeVersionOf(write, check)
         : (view?.storedVersion ?? this.#indexChecks!.versionOf(write, check));
       if ("kind" in version) return version;
-      if (isSameVersion(version, check.version)) continue;
+      if (isSameVersion(version, check.version) && claim === undefined) continue;
       const values = view && bytesLeft >= 0 ? plainValuesOf(view) : undefined;
       for (const value of values ?? []) bytesLeft -= value.length + 1;
       failedChecks.push({ index, version, values: bytesLeft >= 0 ? values : undefined });
     }
-    if (failedChecks.length === 0) return undefined;
-    const { index } = failedChecks[0]!;
-    const check = checks[index]!;
-    const subject = isKeyCheck(check) ? "key" : "range";
-    const which = checks.length === 1 ? "" : ` of check ${index}`;
-    const mustBeAbsent = isKeyCheck(check) && isSameVersion(check.version, ABSENT_VERSION);
-    const problem = mustBeAbsent ? "already exists" : "does not have the expected version";
-    const detail = `the ${subject}${which} ${problem}; nothing was written`;
-    return failed("CONFLICT", detail, { context: encodeConflict(failedChecks) });
+    return failedChecks.length === 0 ? undefined : conflictOf(checks, failedChecks);
   }
 
   /** `existed` has the items that have run on `views`. */
@@ -300,6 +309,20 @@ export class BatchPlan implements Plan {
   #naming(key: Key, failure: Failed): Failed {
     return this.#keys.length > 1 ? naming(key, failure) : failure;
   }
+}
+
+export function conflictOf(
+  checks: readonly AtomicCheck[],
+  failedChecks: readonly FailedCheck[],
+): Failed {
+  const { index } = failedChecks[0]!;
+  const check = checks[index]!;
+  const subject = isKeyCheck(check) ? "key" : "range";
+  const which = checks.length === 1 ? "" : ` of check ${index}`;
+  const mustBeAbsent = isKeyCheck(check) && isSameVersion(check.version, ABSENT_VERSION);
+  const problem = mustBeAbsent ? "already exists" : "does not have the expected version";
+  const detail = `the ${subject}${which} ${problem}; nothing was written`;
+  return failed("CONFLICT", detail, { context: encodeConflict(failedChecks) });
 }
 
 function isKeyCheck({ bounds, index }: AtomicCheck): boolean {

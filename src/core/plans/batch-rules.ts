@@ -2,14 +2,20 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../model/causality/sealed-context.ts";
 import type { CommandCall } from "../commands/command.ts";
-import { needsLinearizable, TTL_MS_MAX } from "../model/buckets/catalogue.ts";
+import {
+  isReserved,
+  needsLinearizable,
+  RESERVED_BUCKET_PROBLEM,
+  TTL_MS_MAX,
+} from "../model/buckets/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../model/buckets/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../model/keys/key.ts";
-import type { Layout } from "../model/ring/layout.ts";
+import { isOneScope } from "../model/ring/scope.ts";
 import { formatUserKey } from "../model/keys/tuple.ts";
 import { type AtomicBatch, type AtomicItem, batchKeysOf } from "../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../protocol/range.ts";
+import type { ClientRequest } from "../protocol/requests.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
 import { callOfWrite } from "./command-plan.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
@@ -17,7 +23,7 @@ import { closedBucket } from "../quorum/replica-set.ts";
 import type { ValueItem } from "./value-plan.ts";
 
 const DIFFERENT_KEYS =
-  "its keys have different first parts or hash tags, so they do not belong to one partition; " +
+  "its keys have different first parts or hash tags, which only a linearizable bucket allows; " +
   "nothing was written";
 
 export interface OpenedItem extends ValueItem {
@@ -27,16 +33,21 @@ export interface OpenedItem extends ValueItem {
 
 export interface OpenedBatch extends Omit<AtomicBatch, "items"> {
   readonly items: readonly OpenedItem[];
+  /** The keys for whose turns a claim waits. One that only ends its turn waits for none. */
+  readonly claimed?: readonly Key[] | undefined;
 }
 
 export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): OpenedBatch | Failed {
   const { request } = admitted;
   const batch = request.body as AtomicBatch;
-  if (batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
-    return invalid("the request of an atomic batch must have its first key, and no context");
+  const claimed = batch.claim && claimedKeysOf(env, request, batch.claim);
+  const keys = batchKeysOf(claimed ? { ...batch, claim: claimed } : batch);
+  if (!keys.includes(request.key) || request.context.length > 0) {
+    return invalid("the request of an atomic batch must have one of its keys, and no context");
   }
-  const problem = checkRanges(env, batch) ?? checkKeys(env, admitted, batch);
+  const problem = checkRanges(env, batch) ?? checkKeys(env, admitted, keys);
   if (problem !== undefined) return problem;
+  if (claimed) return { ...batch, items: [], claimed: batch.turn!.turnMs > 0 ? claimed : [] };
   const operations = new Map<Key, AtomicItem["operation"]>();
   const items: OpenedItem[] = [];
   for (const item of batch.items) {
@@ -59,23 +70,19 @@ export function naming(key: Key, failure: Failed): Failed {
   return { ...failure, detail, context: EMPTY_BYTES };
 }
 
+/** The keys of a linearizable batch in several scopes arrive here one part at a time. */
 function checkKeys(
   env: CoordinatorEnv,
   { request, rules, rowId: { partition } }: AdmittedRequest,
-  batch: AtomicBatch,
+  keys: readonly Key[],
 ): Failed | undefined {
-  const layout = env.layout();
-  const { partitioner, catalogue } = layout;
-  const keys = [...new Set(batchKeysOf(batch))];
-  const [first, ...others] = keys;
-  const problem = others.map((key) => checkTogether(layout, first!, key)).find(Boolean);
-  if (problem !== undefined) return failed("CROSS_PARTITION", problem);
+  const { partitioner, catalogue } = env.layout();
   for (const key of keys) {
     if (kindOf(key) === "chunk") {
       return invalid("an atomic batch can use only plain keys and tuple keys");
     }
-    if (partitioner.of(key) !== partition) return failed("CROSS_PARTITION", DIFFERENT_KEYS);
     if (bucketOf(key) === bucketOf(request.key)) continue;
+    if (isReserved(key)) return invalid(RESERVED_BUCKET_PROBLEM);
     const last = rules.isLinearizable ? key : request.key;
     if (!catalogue.rulesOf(last).isLinearizable) {
       const detail = needsLinearizable(bucketOf(last), "a write of several buckets");
@@ -83,28 +90,15 @@ function checkKeys(
     }
     if (catalogue.isClosed(key)) return closedBucket(key);
   }
-  return undefined;
+  // Keys that share a partition only by chance are refused too, so that a test finds the mistake.
+  const isLocal = isOneScope(partitioner, keys) && partitioner.of(request.key) === partition;
+  return isLocal ? undefined : failed("CROSS_PARTITION", DIFFERENT_KEYS);
 }
 
-/** Keys that share a partition only by chance are refused too, so that a test finds the mistake. */
-function checkTogether(
-  { partitioner, catalogue }: Layout,
-  one: Key,
-  other: Key,
-): string | undefined {
-  if (partitioner.areTogether(one, other)) return undefined;
-  const group = catalogue.groupOf(bucketOf(one));
-  if (group !== undefined && group === catalogue.groupOf(bucketOf(other))) return undefined;
-  const buckets = [bucketOf(one), bucketOf(other)];
-  if (buckets[0] === buckets[1]) return DIFFERENT_KEYS;
-  const name = catalogue.of(one)?.group || catalogue.of(other)?.group || "main";
-  const cause = buckets.every((bucket) => catalogue.isSharded(bucket))
-    ? `its keys in buckets ${buckets.join(" and ")} have different first parts or hash tags`
-    : `buckets ${buckets.join(" and ")} are not in one group`;
-  return (
-    `${cause}; nothing was written. To use any of their keys together, open both as in ` +
-    `db.group("${name}").bucket("${buckets[1]}")`
-  );
+/** Returns the keys of a claim that are in the scope of its request. */
+function claimedKeysOf(env: CoordinatorEnv, { key }: ClientRequest, claim: readonly Key[]): Key[] {
+  const { partitioner } = env.layout();
+  return claim.filter((each) => isOneScope(partitioner, [key, each]));
 }
 
 function checkRanges(env: CoordinatorEnv, { checks }: AtomicBatch): Failed | undefined {

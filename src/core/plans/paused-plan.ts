@@ -89,7 +89,7 @@ export class PausedPlan {
     this.#isBetweenSlices = true;
     const onDeadline = (at: Instant): void => {
       this.#isBetweenSlices = false;
-      this.#onSlice(at - now);
+      this.addElapsed(at - now);
       this.#resume(at);
     };
     this.#env.deadlines.deferSlice(now, { onDeadline });
@@ -102,7 +102,7 @@ export class PausedPlan {
   onDeadline(now: Instant): void {
     const steps = this.#steps;
     if (steps === undefined) return;
-    this.#onSlice(now - this.#pausedAt);
+    this.addElapsed(now - this.#pausedAt);
     // A view reads the index of its key, so it must not be used once that has changed.
     const step = this.#isCurrent() ? advance(steps, this.#env.collections.sliceRows) : undefined;
     if (step !== undefined && step.done !== true) return this.#awaitTurn(now);
@@ -111,7 +111,7 @@ export class PausedPlan {
     this.#resume(now);
   }
 
-  #onSlice(elapsedMs: number): void {
+  addElapsed(elapsedMs: number): void {
     this.computedMs += Math.min(elapsedMs, this.#env.config.requestTimeoutMsMax - this.computedMs);
   }
 

@@ -20,6 +20,7 @@ import { type CoreReceipt, type Failed, failed, type Outcome } from "../protocol
 import type { RowChange } from "../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
+import type { HoldChange } from "./held-scopes.ts";
 import type { PreparedKeys, Reads } from "./prepare.ts";
 import { isDead, expiriesIn } from "../model/causality/register.ts";
 import type { CausalRecord } from "../model/causality/record.ts";
@@ -29,6 +30,8 @@ import type { PlanEnv } from "./env.ts";
 export interface Plan {
   /** Whether a second coordinator must not run the request while this one is merely overloaded. */
   readonly isIsolated?: boolean;
+  /** Whether a commit log delays the plan's success by `Term.awaitJournals`. */
+  readonly awaitsJournals?: boolean;
   /** The operation calls this again after each read, because the result may depend on the rows. */
   reads(now: Instant, write: PlannedWrite): Reads;
   /**
@@ -67,6 +70,10 @@ export interface Commit {
    * fail without effect, so the commit must change nothing that its caller has asked for.
    */
   readonly isPartial?: boolean;
+  /** Set by a participant of a transaction across partitions. Its commit may have no changes. */
+  readonly holdChange?: HoldChange;
+  /** Whether a commit log stores it on a full disk. By default, it does so for deletes. */
+  readonly mayUseReserve?: boolean;
   /** The keys that the request writes, if it can write others than its own. */
   readonly keys?: readonly Key[];
   /**

@@ -28,7 +28,7 @@ import {
   failed,
   KEYS_BUSY_DETAIL,
 } from "../protocol/outcomes.ts";
-import { isReadOnly } from "../protocol/requests.ts";
+import { isReadOnly, resolvesHold } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../quorum/env.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
@@ -184,8 +184,18 @@ export class PreparedKeys implements PrepareState {
   /** Returns true, and calls `onReady` later, if a write of the keys must wait for a turn. */
   awaitTurns(now: Instant, writes: readonly Key[]): boolean {
     const hold = this.env.turns.holdOf(now, this.admitted, writes);
-    hold?.enqueue(now, this.#waitFor("hold"));
+    if (hold !== undefined) this.awaitHold(now, hold);
     return hold !== undefined;
+  }
+
+  /** Calls `onReady` at the release of the hold. */
+  awaitHold(now: Instant, hold: KeyHold): void {
+    hold.enqueue(now, this.#waitFor("hold"));
+  }
+
+  /** Adds time that the plan has spent on work in other logs to its deadline. */
+  postpone(elapsedMs: number): void {
+    this.#pausedPlan.addElapsed(elapsedMs);
   }
 
   /** Returns the state of a key, which is open from now until `close`. */
@@ -366,7 +376,10 @@ export class PreparedKeys implements PrepareState {
   }
 
   #isReady(now: Instant, key: Key): boolean {
-    const hold = isReadOnly(this.admitted.request.operation) ? undefined : this.#holdOf(key);
+    const { request } = this.admitted;
+    // X12: The plan that holds the key may itself be waiting for this finish.
+    const passes = isReadOnly(request.operation) || resolvesHold(request);
+    const hold = passes ? undefined : this.#holdOf(key);
     if (hold === undefined) return this.#hasIndex(now, key);
     const resume = this.#waitFor("hold");
     if (hold.isOfReader && this.of(key).isMutated) {

@@ -10,6 +10,9 @@
  * that only read share theirs, and wait only for the `ReadBudget` of their partition. They are in
  * no queue, so their number does not matter to a write.
  *
+ * A transaction across partitions claims a turn in each of its scopes, in their order, before it
+ * runs again. Its parts never wait for a turn. They are refused, and it then claims its own.
+ *
  * A turn only delays writes. The checks alone decide whether a batch may commit, so a turn can
  * expire or be lost at any time. It ends early once a write has waited long enough.
  */
@@ -23,6 +26,7 @@ import {
   type TurnRequest,
 } from "../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
+import { stepOf } from "../protocol/requests.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
 import { BRIEF_HOLD_MS, KeyHold, ReadBudget } from "./key-hold.ts";
 import { PlanQueues, QueuedPlan } from "./plan-queues.ts";
@@ -83,6 +87,7 @@ export class Turns {
 
   /** Returns the hold for which a write of these keys must wait, and limits its length. */
   holdOf(now: Instant, admitted: AdmittedRequest, writes: readonly Key[]): KeyHold | undefined {
+    if (this.granted.size === 0 || isPartOfTransaction(admitted)) return undefined;
     for (const key of writes) {
       const turn = this.find(now, admitted, key);
       if (turn === undefined) continue;
@@ -113,14 +118,16 @@ export class Turns {
 export class TurnWait implements DeadlineTarget {
   readonly #env: TurnEnv;
   readonly #request: TurnRequest;
+  readonly #claim: readonly Key[] | undefined;
   readonly #deadline: Deadline = new Deadline(this);
   #place: QueuedPlan | undefined = undefined;
   #waitsUntil: Instant = Infinity;
   /** The turn in which the client has computed this batch. */
   readonly #previous: GrantedTurn | undefined;
 
-  constructor(env: TurnEnv, request: TurnRequest) {
+  constructor(env: TurnEnv, request: TurnRequest, claim?: readonly Key[]) {
     this.#env = env;
+    this.#claim = claim;
     this.#request = request;
     this.#previous = env.turns.granted.get(request.id);
   }
@@ -128,6 +135,7 @@ export class TurnWait implements DeadlineTarget {
   /**
    * Returns "go" if the batch may commit or report its conflict. After undefined, it calls
    * `write.proceed`. `conflicted` has all checks of the batch if one has failed, and else none.
+   * A claim counts as a conflict.
    */
   ask(
     now: Instant,
@@ -140,7 +148,14 @@ export class TurnWait implements DeadlineTarget {
     if (this.#place !== undefined) this.#place.isWaiting = false;
     // This comes first, because after a pause of this node the prepared rows may be outdated.
     if (now >= this.#waitsUntil) return STILL_WAITING;
-    const hasConflict = conflicted.length > 0;
+    const hasConflict = conflicted.length > 0 || this.#claim !== undefined;
+    // X8: The owner of the turn may need a scope that the home of this part holds already.
+    if (isPartOfTransaction(write.admitted)) {
+      const isTaken =
+        writes.some((key) => turns.find(now, write.admitted, key)) ||
+        (!isRerun && turns.queuesOf(writes).length > 0);
+      return isTaken && !hasConflict ? STILL_WAITING : "go";
+    }
     // A rerun commits even if its turn has expired. Otherwise slow callbacks would only queue.
     if (hasConflict ? turnMs === 0 : isRerun) return "go";
     const affected = turns.queuesOf(writes);
@@ -148,7 +163,7 @@ export class TurnWait implements DeadlineTarget {
 
     this.#previous?.endBy(now);
     const place = (this.#place ??= new QueuedPlan(now - waitedMs, (at) => write.proceed(at)));
-    const isShared = writes.length === 0;
+    const isShared = (this.#claim ?? writes).length === 0;
     for (const key of [...affected, ...writes]) turns.queues.join(place, key);
     for (const check of isShared ? [] : conflicted) {
       const prefixes = prefixesOf(check);
@@ -256,6 +271,10 @@ function waitLimitOf({ runsAt, deadlineAt }: AdmittedRequest): Instant {
 /** Returns the ID of the client transaction whose batch this is. */
 export function transactionOf({ request }: AdmittedRequest): number | undefined {
   return request.operation === "batch" ? request.body.turn?.id : undefined;
+}
+
+function isPartOfTransaction(admitted: AdmittedRequest): boolean {
+  return transactionOf(admitted) !== undefined && stepOf(admitted.request) !== undefined;
 }
 
 /** Returns the prefixes of the keys whose writes can fail a check, unless it checks one key. */

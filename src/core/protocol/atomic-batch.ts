@@ -2,12 +2,13 @@
  * The request and the response of an atomic batch: checks, and writes that take effect together if
  * all checks hold. Transactions, `update` and conditional writes are sent as such batches.
  *
- *     result          per item: existed u8 · context blob · hasVersion u8 · version u64 if set
+ *     result          per item: existed u8 · context blob · hasVersion u8 · version u64 if set ·
+ *                     token, or 0
  *       of a preview    version u64 · the reply of its query
  *     conflict        per failed check: index · version u64 · value count + 1, or 0 · value blobs
  *
- * The request's key is the first one of `batchKeysOf`. A conflict is the context of a CONFLICT.
- * It is empty if the batch is still waiting for its turn.
+ * The request's key is one of `batchKeysOf` (see `homeKeyOf`). A conflict is the context of a
+ * CONFLICT. It is empty if the batch is still waiting for its turn.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { bool } from "../codec/schema.ts";
@@ -22,6 +23,7 @@ import {
 import type { IndexSpan } from "../model/buckets/index-entry.ts";
 import type { Key, KeyBounds } from "../model/keys/key.ts";
 import { readBytes } from "../codec/field-codec.ts";
+import type { CommitStep } from "./cross-partition.ts";
 
 /** The limit on the items of a batch, and separately on its checks. */
 export const ATOMIC_ITEMS_MAX = 1_000;
@@ -39,6 +41,14 @@ export interface AtomicBatch {
   readonly preview?: { readonly key: Key; readonly query: CommandCall } | undefined;
   /** If set, a conflict earns the batch's transaction a turn. A preview has none. */
   readonly turn?: TurnRequest | undefined;
+  /**
+   * If set, the batch has no items, and only takes the `turn` of a transaction across partitions in
+   * one scope. Its conflict lists all checks. These are the keys that the transaction writes in
+   * that scope, or else one that it writes in another. They decide whether the turn is shared.
+   */
+  readonly claim?: readonly Key[] | undefined;
+  /** Set if the batch is a step of a transaction across partitions. Only nodes send those. */
+  readonly step?: CommitStep | undefined;
 }
 
 export interface TurnRequest {
@@ -83,6 +93,8 @@ export interface AtomicItemResult {
   readonly context: Uint8Array;
   /** The version that the batch has written. Undefined if the key is a collection. */
   readonly version: KeyVersion | undefined;
+  /** The fencing token of the key, if it is not that of the batch's receipt. */
+  readonly token?: number | undefined;
 }
 
 export interface PreviewResult<Reply = unknown> {
@@ -105,8 +117,9 @@ export function commandItem(key: Key, body: CommandCall): AtomicItem {
 }
 
 /** Returns all keys and range prefixes that the batch names, with repetitions. */
-export function batchKeysOf({ checks, items, preview }: AtomicBatch): Key[] {
-  return [...items, ...(preview ? [preview] : []), ...checks].map(({ key }) => key);
+export function batchKeysOf({ checks, items, preview, claim }: AtomicBatch): Key[] {
+  const keys = [...items, ...(preview ? [preview] : []), ...checks].map(({ key }) => key);
+  return claim === undefined ? keys : [...keys, ...claim];
 }
 
 /** Returns the items that take effect if the batch succeeds. */
@@ -116,10 +129,11 @@ export function writtenItemsOf(batch: AtomicBatch): readonly AtomicItem[] {
 
 export function encodeAtomicResults(results: readonly AtomicItemResult[]): Uint8Array {
   const writer = new ByteWriter();
-  for (const { existed, context, version } of results) {
+  for (const { existed, context, version, token = 0 } of results) {
     writer.u8(existed ? 1 : 0);
     writer.blob(context);
     writeOptionalVersion(writer, version);
+    writer.varint(token);
   }
   return writer.finish();
 }
@@ -130,7 +144,8 @@ export function decodeAtomicResults(bytes: Uint8Array): readonly AtomicItemResul
   const results: AtomicItemResult[] = [];
   while (reader.remaining > 0 && !reader.failed) {
     const [existed, context] = [bool.read(reader), readBytes(reader)];
-    results.push({ existed, context, version: readOptionalVersion(reader) });
+    const [version, token] = [readOptionalVersion(reader), reader.varint()];
+    results.push({ existed, context, version, ...(token > 0 && { token }) });
   }
   return reader.finished ? results : undefined;
 }

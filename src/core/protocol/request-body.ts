@@ -36,8 +36,11 @@ function checkEffect(operation: "query" | "mutate", call: CommandCall): string |
   return `the command ${call.command.name} needs the operation ${operationOf(call)}`;
 }
 
-function checkBatch({ checks, items, preview }: AtomicBatch): string | undefined {
-  if (Math.max(checks.length, items.length) > ATOMIC_ITEMS_MAX) return TOO_LARGE;
+function checkBatch({ checks, items, preview, turn, claim }: AtomicBatch): string | undefined {
+  if (Math.max(checks.length, (claim ?? items).length) > ATOMIC_ITEMS_MAX) return TOO_LARGE;
+  if (claim !== undefined && (items.length > 0 || turn === undefined || preview !== undefined)) {
+    return "a claim needs a turn, and has no items or preview";
+  }
   let parts = 0;
   for (const item of items) {
     if (!Number.isSafeInteger(item.ttlMs) || item.ttlMs < 0) {

@@ -55,8 +55,10 @@ export function bodyBytes({ operation, body }: ClientRequest, partBytes: number)
   return operation === "range" ? boundsBytes(body) : 0;
 }
 
-function batchBytes({ checks, items, preview }: AtomicBatch, partBytes: number): number {
+export function batchBytes(batch: AtomicBatch, partBytes: number): number {
+  const { checks, items, preview, claim } = batch;
   let bytes = preview ? preview.key.length + callBytes(preview.query, partBytes) : 0;
+  if (claim !== undefined) for (const key of claim) bytes += ENTRY_BYTES + key.length;
   for (const { key, bounds, index } of checks) {
     bytes += ENTRY_BYTES + key.length + (bounds ? boundsBytes(bounds) : 0);
     if (index === undefined) continue;

@@ -10,6 +10,7 @@ import { type NamedLevel } from "../model/buckets/level.ts";
 import type { CommandCall } from "../commands/command.ts";
 import type { AtomicBatch } from "./atomic-batch.ts";
 import type { CallId } from "./call-id.ts";
+import type { CommitStep } from "./cross-partition.ts";
 import type { RangeQuery } from "./range.ts";
 import type { BucketKind, BucketRules, Catalogue } from "../model/buckets/catalogue.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -96,8 +97,19 @@ export function takesCallId({ operation, key }: ClientRequest, catalogue: Catalo
 }
 
 /** Whether the request may be sent again although its outcome is unknown. */
-export function canResend({ operation, call }: ClientRequest): boolean {
-  return call !== undefined || isReadOnly(operation);
+export function canResend(request: ClientRequest): boolean {
+  return request.call !== undefined || isReadOnly(request.operation) || resolvesHold(request);
+}
+
+export function stepOf({ operation, body }: ClientRequest): CommitStep | undefined {
+  return operation === "batch" ? body.step : undefined;
+}
+
+/** Whether the request is a finish, or the question that leads to one. Neither has a part. */
+export function resolvesHold(request: ClientRequest): boolean {
+  const kind = stepOf(request)?.kind;
+  // X4: A prepare is not among these, because it must never be sent twice.
+  return kind === "apply" || kind === "drop" || kind === "ask";
 }
 
 /** Whether the write depends on the key's current state, so that it can miss a concurrent one. */

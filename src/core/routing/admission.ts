@@ -7,7 +7,13 @@
 import type { Instant } from "../base/instant.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../model/causality/sealed-context.ts";
-import { type BucketRules, needsLinearizable, TTL_MS_MAX } from "../model/buckets/catalogue.ts";
+import {
+  type BucketRules,
+  isReserved,
+  needsLinearizable,
+  RESERVED_BUCKET_PROBLEM,
+  TTL_MS_MAX,
+} from "../model/buckets/catalogue.ts";
 import { bucketOf, isKeyspace, type Key, keyspaceOf, kindOf } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { NAMED_LEVELS_TEXT } from "../model/buckets/level.ts";
@@ -23,6 +29,8 @@ import {
   isReadOnly,
   type Level,
   NO_COMMANDS,
+  resolvesHold,
+  stepOf,
   withCallId,
 } from "../protocol/requests.ts";
 import { commandBytes, isKeyCommand, laterBytes, mayFollow } from "../protocol/run.ts";
@@ -60,7 +68,11 @@ export function admit(
   const partition = former ?? rowId.partition;
   const bytes = commandBytes(request) + request.context.length + laterBytes(request);
   const timeoutMs = timeoutMsOf(request, env.config);
-  const problem = env.capacity.check(now, bytes, timeoutMs) ?? checkLimits(env, request);
+  // X12: The requests that fill the node may be waiting for this one. The sender of a prepare has
+  // admitted its whole transaction already.
+  const isExempt = resolvesHold(request) || (forwarder === undefined && !!stepOf(request));
+  const excess = isExempt ? undefined : env.capacity.check(now, bytes, timeoutMs);
+  const problem = excess ?? checkLimits(env, request);
   if (problem !== undefined) return problem;
   const mismatch = checkKind(layout, request, rules);
   // A node that still has the former kind of a bucket has it closed, so the caller retries.
@@ -216,7 +228,7 @@ function needsDynamo(key: Key, problem: string, remedy: string): Failed {
 }
 
 function checkDynamo({ operation, key, body, call }: ClientRequest): Failed | undefined {
-  if (operation === "batch" && (body.checks.length > 0 || body.preview !== undefined)) {
+  if (operation === "batch" && (body.checks.length > 0 || body.preview || body.claim)) {
     return failed("KIND_MISMATCH", needsLinearizable(bucketOf(key), "a transaction or condition"));
   }
   if (call === undefined) return undefined;
@@ -272,6 +284,7 @@ function problemOf(layout: Layout, request: ClientRequest): string | undefined {
   const { operation, key, session } = request;
   // Such a call does not run, and its key may have been valid only in its former group.
   if (formerPartitionOf(layout, request) !== undefined) return undefined;
+  if (isReserved(key) && !resolvesHold(request)) return RESERVED_BUCKET_PROBLEM;
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
   const isPrefix = operation === "range" || (operation === "batch" && isKeyspace(key));

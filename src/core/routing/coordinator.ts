@@ -5,6 +5,7 @@
  *     routing/      admits a request, and chooses its operation by the kind of its bucket
  *     dynamo/       runs the requests of Dynamo buckets; begin with `put.ts` and `get.ts`
  *     commit-log/   runs the requests of linearizable buckets
+ *     cross-partition/   commits a batch in several of their logs
  *     plans/        computes the changes of a write, for both kinds
  *     quorum/       counts the responses of replicas, and reads from a quorum, for both kinds
  */
@@ -33,12 +34,13 @@ import {
   type Forwarded,
   type ForwardResponse,
 } from "../protocol/messages.ts";
-import { type Failed, type LocalValue } from "../protocol/outcomes.ts";
+import { type Failed, failed, type LocalValue } from "../protocol/outcomes.ts";
 import { NO_WAITS } from "../protocol/request-timing.ts";
 import {
   type ClientRequest,
   commandRequest,
   isReadOnly,
+  stepOf,
   withCallId,
 } from "../protocol/requests.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
@@ -74,6 +76,7 @@ import { Turns } from "../plans/turns.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
 import { PutOperation } from "../dynamo/put.ts";
 import type { CommitLogs } from "../commit-log/commit-logs.ts";
+import { CrossPartition } from "../cross-partition/cross-partition.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import { type RouterEnv, RequestRouter } from "./router.ts";
@@ -103,11 +106,16 @@ export interface CoordinatorDeps extends Omit<
   | "onResponded"
   | "restart"
   | "capacity"
+  | "crossPartition"
 > {
   /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
   readonly random: Random;
 }
+
+/** What a request that the node itself makes has in addition to an admitted one. */
+type OwnFields = Pick<AdmittedRequest, "context" | "isWanted" | "skipsStall"> &
+  Required<Pick<AdmittedRequest, "onOutcome">>;
 
 /** The burst size of the hedge budget: the hedges available when a replica starts to stall. */
 const HEDGES_MAX = 20;
@@ -147,6 +155,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
   readonly turns: Turns = new Turns();
+  readonly crossPartition: CrossPartition = new CrossPartition(this);
   readonly #operations: IdTable<CoordinatorOperation>;
   readonly #router: RequestRouter = new RequestRouter(this);
   readonly #heldRequests: () => number;
@@ -253,6 +262,11 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     forwarder: NodeId | undefined,
     digest?: ForwarderDigest,
   ): void {
+    // X12: A step could apply half of a transaction, or hold a scope forever.
+    if (forwarder === undefined && stepOf(request) !== undefined) {
+      const refusal = failed("FORBIDDEN", "only a node may send a step of a transaction");
+      return this.#reject(request, forwarder, refusal);
+    }
     const admitted = admit(this, now, request, rowId, forwarder, digest);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#router.operationFor(now, admitted, true);
@@ -311,21 +325,21 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
    * replaces the sealed context of a client. `onOutcome` may be called before this returns, and
    * must not start another request.
    */
-  requestInternal(
-    now: Instant,
-    request: ClientRequest,
-    own: Pick<AdmittedRequest, "context" | "isWanted"> &
-      Required<Pick<AdmittedRequest, "onOutcome">>,
-  ): void {
+  requestInternal(now: Instant, request: ClientRequest, own: OwnFields): void {
+    this.#requestOwn(now, { ...request, forwarded: true }, { ...own, skipsStall: true });
+  }
+
+  /** Like `requestInternal`, for a request that goes to its leader like that of a client. */
+  requestStep(now: Instant, request: ClientRequest, onOutcome: OwnFields["onOutcome"]): void {
+    this.#requestOwn(now, request, { context: undefined, onOutcome });
+  }
+
+  #requestOwn(now: Instant, request: ClientRequest, own: OwnFields): void {
     const { onOutcome } = own;
     const rowId = { partition: this.layout().partitioner.of(request.key), key: request.key };
-    const checked = admit(this, now, { ...request, forwarded: true }, rowId, undefined);
+    const checked = admit(this, now, request, rowId, undefined);
     if ("kind" in checked) return onOutcome(now, checked);
-    const operation = this.#router.operationFor(
-      now,
-      { ...checked, ...own, skipsStall: true },
-      false,
-    );
+    const operation = this.#router.operationFor(now, { ...checked, ...own }, false);
     if ("kind" in operation) return onOutcome(now, operation);
     this.#count(operation.admitted);
     this.#add(now, operation);

@@ -8,7 +8,7 @@
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
-import { isReadOnly, needsCoordinator } from "../protocol/requests.ts";
+import { isReadOnly, needsCoordinator, stepOf } from "../protocol/requests.ts";
 import { formerPartitionOf } from "../quorum/bucket-rules.ts";
 import type { DynamoEnv } from "../dynamo/env.ts";
 import { GetOperation } from "../dynamo/get.ts";
@@ -19,12 +19,12 @@ import { SessionRead } from "../dynamo/session-read.ts";
 import { needsPlan, WriteOperation } from "../dynamo/write.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import type { LinearizableEnv } from "../commit-log/staged-commits.ts";
+import { type CrossPartition, refusingPlan } from "../cross-partition/cross-partition.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
 import { BatchPlan } from "../plans/batch-plan.ts";
 import { CommandPlan } from "../plans/command-plan.ts";
 import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
 import type { Plan } from "../plans/plan.ts";
-import { NO_READS } from "../plans/prepare.ts";
 import { ProgramPlan } from "../plans/program-plan.ts";
 import { ReadPlan } from "../plans/read-plan.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
@@ -39,6 +39,7 @@ import { WriteStall, type WriteStallEnv } from "./write-stall.ts";
 export interface RouterEnv extends WriteStallEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
   readonly logs: LinearizableEnv["logs"];
   readonly pending: LinearizableEnv["pending"];
+  readonly crossPartition: CrossPartition;
 }
 
 export class RequestRouter {
@@ -107,16 +108,18 @@ export class RequestRouter {
     if (isReadOnly(admitted.request.operation)) {
       return new LinearizableOperation(env, admitted, new ReadPlan(admitted), later);
     }
+    const own = env.crossPartition.divide(admitted);
     return (
-      this.#stall.check(now, admitted, isNew) ??
-      new LinearizableOperation(env, admitted, checkedPlanOf(env, admitted), later)
+      this.#stall.check(now, own, isNew) ??
+      new LinearizableOperation(env, own, checkedPlanOf(env, own), later)
     );
   }
 
   /** Returns undefined if this replica should lead the partition's log. */
   #forwardToLeader(now: Instant, admitted: AdmittedRequest): ForwardOperation | undefined {
     const env = this.#env;
-    if (admitted.runsHere === true || admitted.onOutcome !== undefined) return undefined;
+    const isInternal = admitted.onOutcome !== undefined && admitted.request.forwarded;
+    if (admitted.runsHere === true || isInternal) return undefined;
     if (!env.logs.shouldLead(now, admitted.rowId.partition)) {
       return new ForwardOperation(env, admitted, "declines");
     }
@@ -193,9 +196,14 @@ function writePlanOf(env: RouterEnv, admitted: AdmittedRequest): Plan {
 function checkedPlanOf(env: RouterEnv, admitted: AdmittedRequest): Plan {
   const { request } = admitted;
   // A resent write may have run already, so only its plan may refuse it for lack of space.
-  const refusal = request.call?.isResent ? env.checkSpace?.(request) : undefined;
-  if (refusal !== undefined) return { reads: () => NO_READS, writes: () => [], run: () => refusal };
-  return UniquePlan.around(writePlanOf(env, admitted), request, env.layout().catalogue);
+  // The host has checked the space for any other, but not for the part of a participant.
+  const isUnchecked = request.call?.isResent ?? stepOf(request)?.kind === "prepare";
+  const refusal = isUnchecked ? env.checkSpace?.(request) : undefined;
+  if (refusal !== undefined) return refusingPlan(refusal);
+  return (
+    env.crossPartition.planOf(admitted) ??
+    UniquePlan.around(writePlanOf(env, admitted), request, env.layout().catalogue)
+  );
 }
 
 /** Returns the replicas that may coordinate the request, in preference order. */

@@ -5,6 +5,7 @@
 import type { BackgroundScheduler } from "../base/background-scheduler.ts";
 import type { Instant } from "../base/instant.ts";
 import { EVICTION_BEHIND_DETAIL, type Failed, failed } from "../protocol/outcomes.ts";
+import { resolvesHold } from "../protocol/requests.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
 import type { AdmissionEnv } from "./admission.ts";
 import { WaitingRequest, type WaitReason } from "./waiting-request.ts";
@@ -35,7 +36,7 @@ export class WriteStall {
     admitted: AdmittedRequest,
     isNew: boolean,
   ): WaitingRequest | Failed | undefined {
-    if (admitted.skipsStall === true) return undefined;
+    if (admitted.skipsStall === true || resolvesHold(admitted.request)) return undefined;
     const { scheduler, sizeLimits, capacity } = this.#env;
     const { request, rowId, startedAt, deadlineAt, bytes } = admitted;
     const delayMs = isNew ? scheduler.writeDelayMs(now) : 0;

@@ -107,7 +107,8 @@ function writeMessage(writer: ByteWriter, message: LogMessage): void {
     case "log-accepted":
       writeHead(writer, ACCEPTED, message.partition, message.ballot);
       writer.varint(message.sequence);
-      return writeOptionalVersion(writer, message.root);
+      writeOptionalVersion(writer, message.root);
+      return bool.write(writer, message.isBackedUp === true);
     case "log-confirm":
       writeHead(writer, CONFIRM, message.partition, message.ballot);
       writer.varint(message.epoch);
@@ -143,7 +144,14 @@ function readMessage(reader: ByteReader): LogMessage {
   if (code !== ACCEPT) {
     const root = readOptionalVersion(reader);
     return code === ACCEPTED
-      ? { kind: "log-accepted", partition: log, ballot: term, sequence: number, root }
+      ? {
+          kind: "log-accepted",
+          partition: log,
+          ballot: term,
+          sequence: number,
+          root,
+          isBackedUp: bool.read(reader),
+        }
       : { kind: "log-confirmed", partition: log, ballot: term, round: number, root };
   }
   return {

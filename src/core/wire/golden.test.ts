@@ -982,6 +982,7 @@ function logMessages(): readonly LogMessage[] {
   const ballot = { counter: 7, proposer: 0x1234 };
   const entry = withEncoding({
     fenceMs: 9,
+    holds: [{ attempt: 11, decisionKey: keyOf("a", "d"), scope: 12, buckets: ["a"] }],
     replies: Uint8Array.of(1, 2),
     token: 400,
     groupSizes: [1],
@@ -1012,7 +1013,7 @@ function logMessages(): readonly LogMessage[] {
       entry,
       previous: undefined,
     },
-    { kind: "log-accepted", ...vote, sequence: 300, root: { high: 2, low: 3 } },
+    { kind: "log-accepted", ...vote, sequence: 300, root: { high: 2, low: 3 }, isBackedUp: true },
     { kind: "log-confirm", ...request, round: 4 },
     { kind: "log-confirmed", ...vote, round: 4, root: undefined },
     { kind: "log-rejected", ...request, reason: "preempted", promised: ballot },

@@ -23,12 +23,14 @@
  * A request with a body has it in place of the value. `protocol/range.ts` describes a range.
  *
  *     call      the command's name · its input
- *     batch     count × check │ count × item │ optional preview or turn
+ *     batch     count × check │ count × item │ optional preview, turn, claim and step
  *       check     kind u8 · key · version u64, and for a range (1) bounds, and for an
  *                 index (2) count u8 · paths · reverse u8 · entries · positions (both bounds)
  *       item      operation u8 · key · context blob · ttlMs · value blob or call
  *       preview   0 u8 · key · call
  *       turn      1 u8 · id · isRerun u8 · waitedMs · turnMs
+ *       claim     2 u8 · count × key
+ *       step      3 u8 · kind u8 · attempt · decision key · scope
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
  * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
@@ -37,7 +39,16 @@
 import { assert } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
-import { bool, inRange, list, oneOf, struct, varint, type WireField } from "../codec/schema.ts";
+import {
+  bool,
+  inRange,
+  key as keyField,
+  list,
+  oneOf,
+  struct,
+  varint,
+  type WireField,
+} from "../codec/schema.ts";
 import type { CommandCall } from "../commands/command.ts";
 import { readVersion, writeVersion } from "../model/crdt/key-version.ts";
 import type { IndexSpan } from "../model/buckets/index-entry.ts";
@@ -48,6 +59,8 @@ import {
   type AtomicItem,
   type TurnRequest,
 } from "../protocol/atomic-batch.ts";
+import { PEER_STEP } from "../protocol/cross-partition.ts";
+import type { Key } from "../model/keys/key.ts";
 import { encodeRangeQuery, readBounds, writeBounds } from "../protocol/range.ts";
 import { isUndecodable } from "../protocol/undecodable-body.ts";
 import type { ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
@@ -98,6 +111,8 @@ export const ITEM_OPERATION: WireField<AtomicItem["operation"]> = oneOf([
   "delete",
   "mutate",
 ]);
+export const BATCH_FIELD = { preview: 0, turn: 1, claim: 2, step: 3 } as const;
+export const CLAIM: WireField<readonly Key[]> = list(ENTRY_COUNT, keyField);
 export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
   id: varint,
   isRerun: bool,
@@ -174,7 +189,8 @@ function writeCall(writer: ByteWriter, { command, input }: CommandCall): void {
   command.input.write(writer, input);
 }
 
-function writeBatch(writer: ByteWriter, { checks, items, preview, turn }: AtomicBatch): void {
+function writeBatch(writer: ByteWriter, batch: AtomicBatch): void {
+  const { checks, items, preview, turn, claim, step } = batch;
   CHECKS.write(writer, checks);
   ENTRY_COUNT.write(writer, items.length);
   for (const item of items) {
@@ -186,12 +202,21 @@ function writeBatch(writer: ByteWriter, { checks, items, preview, turn }: Atomic
     else writer.blob(item.value);
   }
   if (preview !== undefined) {
-    writer.u8(0);
+    writer.u8(BATCH_FIELD.preview);
     writeKey(writer, preview.key);
-    writeCall(writer, preview.query);
-  } else if (turn !== undefined) {
-    writer.u8(1);
+    return writeCall(writer, preview.query);
+  }
+  if (turn !== undefined) {
+    writer.u8(BATCH_FIELD.turn);
     TURN.write(writer, turn);
+  }
+  if (claim !== undefined) {
+    writer.u8(BATCH_FIELD.claim);
+    CLAIM.write(writer, claim);
+  } else if (step !== undefined) {
+    assert(step.kind !== "decide", "a home would send only its own part of a batch");
+    writer.u8(BATCH_FIELD.step);
+    PEER_STEP.write(writer, step);
   }
 }
 

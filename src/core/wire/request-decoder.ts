@@ -1,8 +1,8 @@
 /** Decodes the format of `request-codec.ts`. It needs all commands, so clients do not load it. */
 import { ByteReader, copyTransient, EMPTY_BYTES } from "../base/bytes.ts";
-import { bool } from "../codec/schema.ts";
 import { type CommandCall, NAMED_PARTS_MAX } from "../commands/command.ts";
 import type { AtomicBatch, AtomicItem } from "../protocol/atomic-batch.ts";
+import { PEER_STEP } from "../protocol/cross-partition.ts";
 import { decodeRangeQuery } from "../protocol/range.ts";
 import { UNDECODABLE_BODIES } from "../protocol/undecodable-body.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
@@ -37,7 +37,9 @@ import {
   KIND_SHIFT,
   LATER_IGNORES_CONTEXT,
   ENTRY_COUNT,
+  BATCH_FIELD,
   CHECKS,
+  CLAIM,
   ITEM_OPERATION,
   TURN,
 } from "./request-codec.ts";
@@ -153,9 +155,19 @@ function readBatch(reader: ByteReader): AtomicBatch | undefined {
     items.push(item);
   }
   if (reader.remaining === 0) return { checks, items };
-  if (bool.read(reader)) return { checks, items, turn: TURN.read(reader) };
-  const [key, query] = [readKey(reader), readCall(reader)];
-  return query && { checks, items, preview: { key, query } };
+  let field = reader.u8();
+  if (field === BATCH_FIELD.preview) {
+    const [key, query] = [readKey(reader), readCall(reader)];
+    return query && { checks, items, preview: { key, query } };
+  }
+  let batch: AtomicBatch = { checks, items };
+  if (field === BATCH_FIELD.turn) {
+    batch = { checks, items, turn: TURN.read(reader) };
+    if (reader.remaining === 0) return batch;
+    field = reader.u8();
+  }
+  if (field === BATCH_FIELD.claim) return { ...batch, claim: CLAIM.read(reader) };
+  return field === BATCH_FIELD.step ? { ...batch, step: PEER_STEP.read(reader) } : undefined;
 }
 
 function readItem(reader: ByteReader): AtomicItem | undefined {

@@ -188,7 +188,13 @@ function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "opera
     return { key: index === undefined ? key : (`${bucketOf(key)}/` as Key) };
   });
   const reads = [...checks, ...(batch.preview ? [batch.preview] : [])];
-  return [...batch.items, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];
+  // The turn of a claim that names keys delays their writers, as only a writer may.
+  const claimed = (batch.claim ?? []).map((key) => ({ operation: "put", key }) as const);
+  return [
+    ...batch.items,
+    ...claimed,
+    ...reads.map(({ key }) => ({ operation: "get", key }) as const),
+  ];
 }
 
 /** Returns the operation whose permissions a command requires. */

@@ -370,6 +370,8 @@ export class SteppedNode {
       stamp: () => 0,
       storeHint() {},
       onLogged: (_, key) => this.reports.push(`logged ${userKeyOf(key)}`),
+      onHeld: () => {},
+      isBackedUp: () => false,
     });
   }
 }

@@ -25,6 +25,15 @@ export function crc16(bytes: Uint8Array, start: number, end: number): number {
   return crc;
 }
 
+/** Returns the only binary string of two characters that has this checksum. */
+export function crc16Preimage(crc: number): string {
+  let bits = crc;
+  for (let bit = 0; bit < 16; bit++) {
+    bits = (bits & 1) === 1 ? ((bits ^ POLYNOMIAL) >>> 1) | 0x8000 : bits >>> 1;
+  }
+  return String.fromCharCode(bits >>> 8, bits & 0xff);
+}
+
 const POLYNOMIAL = 0x1021;
 const TABLE: Uint16Array = buildTable();
 

@@ -136,6 +136,14 @@ export const DEFAULT_BUCKET = "default";
 const DEFAULT_PREFIX = `${DEFAULT_BUCKET}/`;
 /** The internal bucket of the named consumers of change feeds. It is always linearizable. */
 export const CONSUMERS_BUCKET = "_consumers";
+/** The bucket of the intents and decisions of transactions across partitions. */
+export const TRANSACTIONS_BUCKET = "_transactions";
+export const RESERVED_BUCKET_PROBLEM = "bucket _transactions is internal; use another name";
+
+/** Whether no client may use the key, because it is in `TRANSACTIONS_BUCKET`. */
+export function isReserved(key: Key): boolean {
+  return key.charCodeAt(0) === 0x5f && bucketOf(key) === TRANSACTIONS_BUCKET;
+}
 
 /** How the nodes run the requests of a bucket, which follows from its name and its settings. */
 export interface BucketRules {
@@ -601,6 +609,7 @@ function checkKind(bucket: string, settings: BucketSettings): string | undefined
   if (bucket === DEFAULT_BUCKET && kind === "linearizable") {
     return `bucket ${bucket} is always a Dynamo bucket: use a bucket with another name`;
   }
+  if (bucket === TRANSACTIONS_BUCKET) return RESERVED_BUCKET_PROBLEM;
   if (bucket === CONSUMERS_BUCKET && kind === "dynamo") {
     return `the internal bucket ${bucket} is always linearizable`;
   }

@@ -67,7 +67,7 @@ export class SizeLimits implements Subsystem {
     if (this.#buckets.size === 0 || request.operation !== "batch") return this.of(request.key);
     const written = writtenItemsOf(request.body);
     const limits = new Set(written.map(({ key }) => this.of(key)));
-    if (limits.size < 2) return this.of(request.key);
+    if (limits.size < 2) return this.of((written[0] ?? request).key);
     const parts = [...limits]
       .filter((limit) => limit !== undefined)
       .map((limit) => {

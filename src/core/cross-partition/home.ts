@@ -1,0 +1,282 @@
+/**
+ * Commits an atomic batch whose keys are in several scopes (`model/ring/scope.ts`), by two-phase
+ * commit over their commit logs. Read this file first. The scope of the request's key is the home,
+ * and the others are participants. Each has a part of the batch.
+ *
+ *     home                                           each participant (`participant.ts`)
+ *       │  1. takes a decision row
+ *       │── 2. prepare, one after the other ─────────▶│  checks and plans its part, commits the
+ *       │◀────────────────────────────────────────────│  deltas as an intent, and holds its scope
+ *       │  3. checks and plans its own part, and commits it with the decision and the reply
+ *       │  4. responds
+ *       │── 5. finish, all at once ──────────────────▶│  applies or drops the deltas, and releases
+ *       │◀─ ask, if no finish arrives (`steps.ts`) ───│
+ *
+ * The transaction takes effect in step 3. This is safe for these reasons:
+ *
+ * - It is serializable. All other scopes are held then, so their checks still hold, and no request
+ *   sees one of them before its deltas are applied.
+ * - It is atomic. The decision is one commit, and intents and holds outlive their leader. A
+ *   participant drops its intent only once the attempt can never commit.
+ * - It acts once. The reply is stored with the decision, like that of any write.
+ *
+ * Only a commit is recorded. An attempt that ends in any other way leaves nothing to clean up at
+ * its home, and the caller's retry is a new attempt. A comment that starts with a rule refers to
+ * docs/internals/safety-rules.md.
+ */
+import { assert } from "../base/assert.ts";
+import type { Instant } from "../base/instant.ts";
+import { isDelete } from "../commit-log/staged-commits.ts";
+import type { Term } from "../commit-log/term.ts";
+import type { Key } from "../model/keys/key.ts";
+import { conflictOf } from "../plans/batch-plan.ts";
+import { KeyHold } from "../plans/key-hold.ts";
+import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
+import type { Reads } from "../plans/prepare.ts";
+import { STILL_WAITING } from "../plans/turns.ts";
+import {
+  type AtomicBatch,
+  type AtomicItem,
+  type AtomicItemResult,
+  batchKeysOf,
+  decodeAtomicResults,
+  decodeConflict,
+  encodeAtomicResults,
+} from "../protocol/atomic-batch.ts";
+import { type BatchPart, turnIdIn } from "../protocol/batch-parts.ts";
+import { type CallId, isSameCall } from "../protocol/call-id.ts";
+import type { Attempt, CommitStep } from "../protocol/cross-partition.ts";
+import { encodeDecision } from "../protocol/transaction-rows.ts";
+import {
+  type Failed,
+  failed,
+  type FailureCode,
+  type Outcome,
+  type ResultOutcome,
+} from "../protocol/outcomes.ts";
+import { type AdmittedRequest, emptyReceipt } from "../quorum/operation.ts";
+import type { DecisionRows } from "./decision-rows.ts";
+import { commitOf, PartPlan, putOf, resultOf } from "./part-plan.ts";
+import type { CommitSteps, StepEnv } from "./steps.ts";
+
+/** With these codes, the participant has not responded, or could not run the prepare. */
+const UNREACHED: ReadonlySet<FailureCode> = new Set<FailureCode>([
+  "OUTCOME_UNKNOWN",
+  "QUORUM_NOT_MET",
+  "UNAVAILABLE",
+  "NOT_OWNER",
+]);
+
+/** The state that the homes of one node share. */
+export interface Homes {
+  readonly env: StepEnv;
+  readonly steps: CommitSteps;
+  /** The attempts that may still commit, by their numbers. */
+  readonly open: Map<number, HomePlan>;
+  rowsOf(term: Term, partition: number): DecisionRows;
+}
+
+export interface DividedBatch {
+  readonly whole: AtomicBatch;
+  readonly own: BatchPart;
+  /** In the order of their scopes. */
+  readonly others: readonly BatchPart[];
+}
+
+/** One attempt. A request that starts over, as in another term, gets a new plan. */
+export class HomePlan implements Plan {
+  readonly call: CallId | undefined;
+  /** The resent requests of the call that wait for the end of this attempt. */
+  readonly waiters: KeyHold = new KeyHold(-Infinity);
+  readonly #homes: Homes;
+  readonly #batch: DividedBatch;
+  readonly #part: PartPlan;
+  readonly #id: number;
+  readonly #results: Map<AtomicItem, AtomicItemResult> = new Map();
+  /** The participants that hold their scopes for this attempt, or may do so. */
+  readonly #scopes: number[] = [];
+  #phase: "new" | "preparing" | "prepared" | "proposed" | "ended" = "new";
+  #term: Term | undefined = undefined;
+  #rows: DecisionRows | undefined = undefined;
+  #attempt: Attempt | undefined = undefined;
+  #hasIntents = false;
+  #failure: Failed | undefined = undefined;
+
+  /** The request of `admitted` has only the home's part. */
+  constructor(homes: Homes, admitted: AdmittedRequest, batch: DividedBatch) {
+    this.call = admitted.request.call;
+    this.#homes = homes;
+    this.#batch = batch;
+    this.#part = new PartPlan(homes.env, admitted);
+    this.#id = admitted.id;
+  }
+
+  reads(now: Instant, write: PlannedWrite): Reads {
+    return this.#part.whole.reads(now, write);
+  }
+
+  writes(write: PlannedWrite): readonly Key[] {
+    const own = this.#part.whole.writes(write);
+    return this.#attempt === undefined ? own : [...own, this.#attempt.decisionKey];
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    if (this.#failure !== undefined) return this.#failure;
+    if (this.#phase === "new") return this.#begin(now, write);
+    return this.#phase === "prepared" ? this.#decide(now, write) : undefined;
+  }
+
+  onCommitted(now: Instant): void {
+    this.#phase = "proposed";
+    this.#part.whole.onCommitted?.(now);
+  }
+
+  end(now: Instant, outcome: Outcome | undefined): void {
+    this.#part.whole.end?.(now, outcome);
+    const phase = this.#phase;
+    if (phase === "ended") return;
+    this.#phase = "ended";
+    this.#homes.open.delete(this.#id);
+    this.#homes.env.logs.defer((at) => this.waiters.release(at));
+    const attempt = this.#attempt;
+    if (attempt === undefined) return;
+    if (phase !== "proposed") {
+      this.#rows!.giveBack(attempt.decisionKey, true);
+      this.#homes.steps.finish(now, "drop", attempt, this.#scopes);
+    } else if (outcome?.kind === "result") this.#apply(now, attempt);
+    // X5: The decision may be chosen or not. The participants find that out by asking.
+    else this.#rows!.giveBack(attempt.decisionKey, false);
+  }
+
+  /** Step 1: Opens the attempt, unless its own checks already fail. */
+  #begin(now: Instant, write: PlannedWrite): Failed | undefined {
+    const { env, open } = this.#homes;
+    const { call } = this;
+    // A second attempt would find the scopes held, and its failure would settle the call.
+    const earlier =
+      call?.isResent && [...open.values()].find((each) => isSameCall(call, each.call));
+    if (earlier) return void write.keys.awaitHold(now, earlier.waiters);
+    const refusal = this.#part.batch.precheck(now, write);
+    if (refusal !== undefined) return this.#inBatch(refusal, this.#batch.own);
+    const { partition } = write.admitted.rowId;
+    this.#phase = "preparing";
+    this.#term = env.logs.termOf(partition)!;
+    open.set(this.#id, this);
+    const rows = (this.#rows = this.#homes.rowsOf(this.#term, partition));
+    rows.take(now, (at, decisionKey) => {
+      if (decisionKey === undefined) return this.#fail(at, write, unreached());
+      if (this.#phase === "ended") return rows.giveBack(decisionKey, true);
+      this.#attempt = { attempt: this.#id, decisionKey };
+      write.keys.postpone(at - now);
+      this.#prepareNext(at, write);
+    });
+    return undefined;
+  }
+
+  /** Step 2: Sends the next participant its part. The timeout grows by the time of each one. */
+  #prepareNext(now: Instant, write: PlannedWrite): void {
+    // X8: All attempts take their scopes in one order, so no two of them wait for each other.
+    const part = this.#batch.others[this.#scopes.length];
+    if (part === undefined) {
+      this.#phase = "prepared";
+      return write.proceed(now);
+    }
+    const { steps } = this.#homes;
+    const [attempt, { scope }] = [this.#attempt!, part];
+    const body = bodyOf(this.#batch.whole, part, { kind: "prepare", ...attempt, scope });
+    const { ttlMs, traceparent } = write.admitted.request;
+    const timeoutMs = Math.max(1, Math.floor(write.keys.deadlineAt - now));
+    this.#scopes.push(scope);
+    steps.send(batchKeysOf(part)[0]!, body, { timeoutMs, ttlMs, traceparent }, (at, outcome) => {
+      // The drop of an attempt that has ended may have overtaken this prepare.
+      if (this.#phase === "ended") return steps.finish(at, "drop", attempt, [scope]);
+      if (outcome.kind === "failed") {
+        if (outcome.code !== "OUTCOME_UNKNOWN") this.#scopes.pop();
+        // X4: A second prepare could arrive after the finish, and would be applied again.
+        return this.#fail(at, write, this.#inBatch(outcome, part));
+      }
+      this.#hasIntents ||= part.items.length > 0;
+      this.#addResults(part, outcome);
+      write.keys.postpone(at - now);
+      this.#prepareNext(at, write);
+    });
+  }
+
+  /** Releases the participants at once, because the response may have to wait for the home. */
+  #fail(now: Instant, write: PlannedWrite, failure: Failed): void {
+    this.#failure = failure;
+    this.end(now, failure);
+    write.proceed(now);
+  }
+
+  /** Step 3: Plans the home's part and the decision. An attempt that only reads needs neither. */
+  #decide(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    const { env, admitted } = write;
+    const { whole, own, others } = this.#batch;
+    const { attempt, decisionKey } = this.#attempt!;
+    assert(
+      this.#term === this.#homes.env.logs.termOf(admitted.rowId.partition),
+      "attempt {} has outlasted its term",
+      attempt,
+    );
+    assert(this.#scopes.length === others.length, "attempt {} is not prepared", attempt);
+    const part = this.#part.run(now, write);
+    if (part === undefined || "kind" in part) return part && this.#inBatch(part, own);
+    const receipt = emptyReceipt(env, admitted);
+    this.#addResults(own, resultOf(part.result, receipt));
+    const result = encodeAtomicResults(whole.items.map((item) => this.#results.get(item)!));
+    if (!this.#hasIntents && part.changes.length === 0) return resultOf(result, receipt);
+    const decision = putOf(write, decisionKey, encodeDecision({ attempt, scopes: this.#scopes }));
+    if ("kind" in decision) return decision;
+    const mayUseReserve = part.changes.every(isDelete);
+    return { ...commitOf([...part.changes, decision], result), mayUseReserve };
+  }
+
+  /** Step 5: Finishes the participants of a chosen decision. */
+  #apply(now: Instant, attempt: Attempt): void {
+    // X7: The row is free only once no participant can ask for this decision.
+    const giveBack = (_: Instant, isFinished: boolean): void =>
+      this.#rows!.giveBack(attempt.decisionKey, isFinished);
+    // X13: A finish must not reach a backup that lacks the decision.
+    this.#term!.awaitJournals(now, (at, isJournaled) => {
+      if (isJournaled) this.#homes.steps.finish(at, "apply", attempt, this.#scopes, giveBack);
+      else giveBack(at, false);
+    });
+  }
+
+  /** The fencing token of a participant's key is that of the prepare, which is in its own log. */
+  #addResults({ items }: BatchPart, { result, receipt }: ResultOutcome): void {
+    const token = receipt.sequence;
+    for (const [at, each] of decodeAtomicResults(result)!.entries()) {
+      this.#results.set(items[at]!, { ...each, token });
+    }
+  }
+
+  /** Turns the failure of a part into that of the batch, which has certainly not committed. */
+  #inBatch(failure: Failed, { checks }: BatchPart): Failed {
+    const { code, detail, context } = failure;
+    if (UNREACHED.has(code)) return unreached();
+    // The caller would take the epoch in this failure for that of the home's bucket.
+    if (code === "KIND_MISMATCH") return failed(code, detail);
+    if (code !== "CONFLICT") return failure;
+    if (context.length === 0) return STILL_WAITING;
+    const all = this.#batch.whole.checks;
+    const failedChecks = decodeConflict(context)!.map((check) => {
+      return { ...check, index: all.indexOf(checks[check.index]!) };
+    });
+    return conflictOf(all, failedChecks);
+  }
+}
+
+/** Returns the batch with which the leader of a scope runs its part. */
+export function bodyOf({ turn }: AtomicBatch, part: BatchPart, step: CommitStep): AtomicBatch {
+  const { scope, checks, items } = part;
+  return { checks, items, turn: turn && { ...turn, id: turnIdIn(scope, turn.id) }, step };
+}
+
+function unreached(): Failed {
+  const detail =
+    "a majority of the replicas of another key of the transaction did not respond in time; " +
+    "nothing was written";
+  return failed("QUORUM_NOT_MET", detail, { needed: 1 });
+}
