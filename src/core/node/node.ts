@@ -37,7 +37,7 @@ import type { RepairCommand, RepairReport } from "../repair/anti-entropy/admin.t
 import type { HintCommand, HintReport } from "../dynamo/handoff/admin.ts";
 import type { JournalQuery, JournalReport, JournalResult } from "../journal/reads.ts";
 import type { WatchAction } from "../replica/key-watch/key-watches.ts";
-import type { IndexQuery, IndexResult } from "../protocol/index-page.ts";
+import type { IndexQuery, IndexResult } from "../protocol/index-query.ts";
 import type { TombstoneGcReport } from "../repair/tombstone-gc/tombstone-gc.ts";
 import type { DiskWriteResult, RowAddress } from "../storage/engine.ts";
 import type { Message, FrequentMessage } from "./messages.ts";

@@ -8,7 +8,7 @@ import {
   RESERVED_BUCKET_PROBLEM,
   TTL_MS_MAX,
 } from "../model/buckets/catalogue.ts";
-import { ENTRY_BYTES_MAX } from "../model/buckets/index-entry.ts";
+import { ENTRY_BYTES_MAX } from "../model/buckets/index-definition.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../model/keys/key.ts";
 import { isOneScope } from "../model/ring/scope.ts";
 import { formatUserKey } from "../model/keys/tuple.ts";

@@ -16,10 +16,10 @@ import {
   choicesOf,
   firstEntryOf,
   objectsOf,
-  UNIQUE_ENTRY_BYTES_MAX,
   uniqueEntriesOf,
   VALUE_ENTRIES_MAX,
 } from "../model/buckets/index-entry.ts";
+import { UNIQUE_ENTRY_BYTES_MAX } from "../model/buckets/index-definition.ts";
 import { boundAfter, type Key, kindOf } from "../model/keys/key.ts";
 import type { AtomicItem } from "../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../protocol/messages.ts";

@@ -1,6 +1,6 @@
 /**
- * One page of a secondary index: the query that each member gets, its result, and the merge of
- * those results. See docs/internals/secondary-indexes.md.
+ * One page of a secondary index: the merge of the members' results (`index-query.ts`). See
+ * docs/internals/secondary-indexes.md.
  *
  * A member lists positions from its own rows, so they are only candidates. The caller reads each
  * key like any other, and keeps it if its value matches. A value that a read quorum would return is
@@ -13,35 +13,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel } from "../model/buckets/level.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { isValidKey } from "../model/keys/tuple.ts";
-
-export const INDEX_PAGE_MAX = 1_024;
-
-/** The bounds are positions. */
-export interface IndexQuery extends KeyBounds {
-  /** The layout epoch of the sender. */
-  readonly epoch: number;
-  readonly bucket: string;
-  readonly paths: readonly string[];
-  readonly reverse: boolean;
-  /** Includes the writes that are still in a commit log. */
-  readonly isLinearizable: boolean;
-  readonly limit: number;
-}
-
-export interface IndexResult {
-  /** The layout epoch of the member. */
-  readonly epoch: number;
-  /** The read quorum of requests that specify none. */
-  readonly r: DeclaredLevel;
-  /** The share of the member's rows that are in the index, in thousandths. */
-  readonly progress: number;
-  /** The partitions for which the result must not count. */
-  readonly lacking: readonly number[];
-  /** The keys that have no positions on the member, and are candidates for every page. */
-  readonly unindexed: readonly Key[];
-  readonly positions: readonly string[];
-  readonly hasMore: boolean;
-}
+import { COMPLETE, type IndexQuery, type IndexResult } from "./index-query.ts";
 
 /** What a caller asks for. The bounds are entries. */
 export interface IndexSelection extends KeyBounds {
@@ -64,8 +36,6 @@ export interface IndexCandidates {
   /** The position after which the next page starts, or undefined if this is the last one. */
   readonly next: string | undefined;
 }
-
-export const COMPLETE = 1_000;
 
 export class IndexPage {
   readonly query: IndexQuery;

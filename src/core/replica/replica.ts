@@ -31,8 +31,8 @@ import {
   decodeRecord,
   encodeRecord,
   type RecordDigest,
-  joinEncoded,
 } from "../model/causality/record-codec.ts";
+import { joinEncoded } from "../model/causality/encoded-join.ts";
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../model/causality/record.ts";
 import { withoutDeadEntries } from "../model/causality/pruning.ts";
 import {

@@ -1,6 +1,10 @@
 /** The wire format of the reads of secondary indexes, by coordinators and by clients. */
-import { checkPaths, INDEX_PATH_LENGTH_MAX } from "../model/buckets/index-definition.ts";
-import { ENTRY_BYTES_MAX, UNIQUE_ENTRY_BYTES_MAX } from "../model/buckets/index-entry.ts";
+import {
+  checkPaths,
+  INDEX_PATH_LENGTH_MAX,
+  ENTRY_BYTES_MAX,
+  UNIQUE_ENTRY_BYTES_MAX,
+} from "../model/buckets/index-definition.ts";
 import { checkKey, KEY_BYTES_MAX } from "../model/keys/key.ts";
 import { levelCodeOf, readLevel } from "../protocol/catalogue-codec.ts";
 import {
@@ -8,7 +12,7 @@ import {
   INDEX_PAGE_MAX,
   type IndexQuery,
   type IndexResult,
-} from "../protocol/index-page.ts";
+} from "../protocol/index-query.ts";
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import {
   binary,

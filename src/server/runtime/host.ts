@@ -12,7 +12,7 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
-import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-query.ts";
 import { assert } from "../../core/base/assert.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";

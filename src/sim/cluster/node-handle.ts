@@ -4,7 +4,7 @@
  *     sim.node("n2").crash()
  *     sim.node("n2").restart("lost")
  */
-import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-query.ts";
 import type { TombstoneGcReport } from "../../core/repair/tombstone-gc/tombstone-gc.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { assert } from "../../core/base/assert.ts";

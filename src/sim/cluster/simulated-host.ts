@@ -12,7 +12,7 @@
  * of two nodes. Any exception from a node is a bug: it is reported and the host goes down (fail
  * stop).
  */
-import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
+import type { IndexQuery, IndexResult } from "../../core/protocol/index-query.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/hashes/siphash.ts";

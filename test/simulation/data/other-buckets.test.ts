@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { QUEUE_INDEX, QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import { type Key, keyOf } from "#src/core/model/keys/key.ts";
-import { COMPLETE, type IndexResult } from "#src/core/protocol/index-page.ts";
+import { COMPLETE, type IndexResult } from "#src/core/protocol/index-query.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";

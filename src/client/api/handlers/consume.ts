@@ -5,7 +5,7 @@
  */
 import { needsLinearizable } from "../../../core/model/buckets/catalogue.ts";
 import { isQueue, QUEUE_INDEX } from "../../../core/model/buckets/index-definition.ts";
-import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { BucketAccess } from "../buckets/bucket-access.ts";

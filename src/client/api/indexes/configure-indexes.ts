@@ -12,17 +12,20 @@ import type {
   BucketSettings,
   BucketSettingsChange,
 } from "../../../core/model/buckets/catalogue.ts";
-import { type IndexDefinition, isVerified } from "../../../core/model/buckets/index-definition.ts";
+import {
+  type IndexDefinition,
+  isVerified,
+  ENTRY_BYTES_MAX,
+} from "../../../core/model/buckets/index-definition.ts";
 import {
   choicesOf,
-  ENTRY_BYTES_MAX,
   entryAt,
   keyAt,
   uniqueEntriesOf,
   valuesOfEntry,
 } from "../../../core/model/buckets/index-entry.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
-import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import { checkAdminParams } from "../../../net/admin-methods.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { isSameJson } from "../../request/json-codec.ts";

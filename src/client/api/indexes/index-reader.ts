@@ -4,19 +4,16 @@
  *
  *     one request per member ─▶ candidates ─▶ a get of each key ─▶ the keys whose value matches
  */
-import type { IndexDefinition } from "../../../core/model/buckets/index-definition.ts";
 import {
+  type IndexDefinition,
   checkSamePaths,
   isVerified,
   PARTITION_KEY_PATH,
 } from "../../../core/model/buckets/index-definition.ts";
 import { AFTER_ALL, encodeEntry, typeBoundsOf } from "../../../core/model/buckets/index-entry.ts";
 import type { KeyBounds } from "../../../core/model/keys/key.ts";
-import {
-  INDEX_PAGE_MAX,
-  IndexPage,
-  type IndexSelection,
-} from "../../../core/protocol/index-page.ts";
+import { IndexPage, type IndexSelection } from "../../../core/protocol/index-page.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import {
   checkNames,
   checkOptions,

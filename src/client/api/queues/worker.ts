@@ -13,7 +13,7 @@ import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import { AFTER_ALL, entryAt } from "../../../core/model/buckets/index-entry.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
 import { encodePart } from "../../../core/model/keys/tuple.ts";
-import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
 import type { ClientClock } from "../../request/clock.ts";

@@ -34,6 +34,10 @@ export const INDEX_PATH_LENGTH_MAX = 100;
 const BUCKET_INDEXES_MAX = 16;
 /** Every layout carries all definitions. */
 export const INDEXES_MAX = 256;
+/** A position (`index-entry.ts`) has this many bytes of its entry. */
+export const ENTRY_BYTES_MAX = 512;
+/** The check of a unique index sends each entry whole. */
+export const UNIQUE_ENTRY_BYTES_MAX = 16_384;
 
 const NAME = /^[A-Za-z][A-Za-z0-9_-]{0,63}$/;
 const PATH = /^[^\p{C}.@,[\]][^\p{C}.,[\]]*(?:\.[^\p{C}.,[\]]+)*$/u;

@@ -11,7 +11,7 @@ import { type JsonObject, objectOf, valuesAt } from "../../base/json-fields.ts";
 import { fromBinary } from "../../base/utf8.ts";
 import { type CausalRecord, EXPIRING, REGISTER } from "../causality/record.ts";
 import { registerValue } from "../causality/register.ts";
-import { PARTITION_KEY_PATH } from "./index-definition.ts";
+import { ENTRY_BYTES_MAX, PARTITION_KEY_PATH } from "./index-definition.ts";
 import { bucketOf, type Key, type KeyBounds, kindOf, userKeyOf } from "../keys/key.ts";
 import { encodePart, partTypeBoundsOf, tupleOf, type TuplePart } from "../keys/tuple.ts";
 
@@ -28,9 +28,6 @@ export interface IndexSpan {
 
 /** Arrays give a value one entry for each combination of their elements, up to this many. */
 export const VALUE_ENTRIES_MAX = 1_000;
-export const ENTRY_BYTES_MAX = 512;
-/** The check of a unique index sends each entry whole. */
-export const UNIQUE_ENTRY_BYTES_MAX = 16_384;
 /** Sorts after every entry or position that starts with the text before it. */
 export const AFTER_ALL = "\xff";
 

@@ -20,8 +20,8 @@ import {
   mayBeDead,
   readContext,
   writeEntries,
-  joinEncoded,
 } from "./record-codec.ts";
+import { joinEncoded } from "./encoded-join.ts";
 import {
   type Dot,
   type CounterReset,

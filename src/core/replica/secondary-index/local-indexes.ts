@@ -13,13 +13,12 @@ import type { ActorId } from "../../model/causality/actor.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
 import { targetOf } from "../../model/ring/changes/bucket-move.ts";
-import type { IndexDefinitions } from "../../model/buckets/index-definition.ts";
+import { type IndexDefinitions, ENTRY_BYTES_MAX } from "../../model/buckets/index-definition.ts";
 import { objectOf } from "../../base/json-fields.ts";
 import {
   AFTER_ALL,
   choicesOf,
   entriesOf,
-  ENTRY_BYTES_MAX,
   keyAt,
   objectsOf,
   positionBounds,
@@ -31,7 +30,7 @@ import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { COMPLETE, type IndexQuery, type IndexResult } from "../../protocol/index-page.ts";
+import { COMPLETE, type IndexQuery, type IndexResult } from "../../protocol/index-query.ts";
 import type { IndexLookup, RowDelta } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import {
