@@ -33,8 +33,8 @@ const EXCLUSIVE = [
   /\/nightly\/(cluster\/regions|upgrade)\b/,
 ];
 /** The files that share one process with the rest of their folder. */
-const SHARED =
-  /^(src|scripts|test\/quick\/(chaos|consensus|replication|rules|simulator)|test\/simulation)\//;
+const SHARED_QUICK = "chaos|consensus|replication|rules|simulator|transactions";
+const SHARED = new RegExp(`^(src|scripts|test/quick/(${SHARED_QUICK})|test/simulation)/`);
 /** These folders share one process, because optimizing the simulator takes V8 several seconds. */
 const SCENARIOS = /^test\/simulation\/(consistency|data|membership|regions|repair)\//;
 

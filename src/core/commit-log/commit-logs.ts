@@ -205,7 +205,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     const term = this.termOf(partition);
     // Rule L38: Any other voter may have elected another leader, and a crash could undo the row.
     if (term?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
-    // X2: The row of a held scope may lack an acknowledged transaction.
+    // Rule X2: The row of a held scope may lack an acknowledged transaction.
     if (term.holds.ofKey(this.#env.layout().partitioner, key) || isReserved(key)) return false;
     // Rule L43: A large entry may have reached some of its rows, and not this one.
     return !this.#env.pending.has(key) && !this.#env.layout().catalogue.isClosed(key);
@@ -420,7 +420,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   }
 
   #onLogged(now: Instant, partition: number, rows: readonly RowDelta[]): void {
-    // X12: A hold whose leader is gone needs a new term, even if no request arrives.
+    // Rule X12: A hold whose leader is gone needs a new term, even if no request arrives.
     if (rows.length === 0 && isSettled(this.#env.store.log(partition).tail!)) return;
     // Rule L35: A collection that is under way may have asked `holds` before this entry arrived.
     for (const { key } of rows) this.#deps.onLogged(partition, key);

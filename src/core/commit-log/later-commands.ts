@@ -174,7 +174,7 @@ export class LaterCommands {
   #mayRun(command: ClientRequest): boolean {
     const { env, admitted } = this.#write;
     const { operation, key } = command;
-    // X2: The request has waited only for the scope of its first command.
+    // Rule X2: The request has waited only for the scope of its first command.
     if (this.#term.holds.ofKey(env.layout().partitioner, key) !== undefined) return false;
     if (operation !== "put" && operation !== "delete") env.sizeLimits.onUse(this.#now, key);
     if (isReadOnly(operation)) return true;

@@ -187,8 +187,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (term.isOver) return this.#startOver(now);
     // Rule L15: A replica that has been disconnected may be back with an empty disk.
     if ((this.#readable & ~term.responders) !== 0) return this.#startOver(now);
-    // X2: The rows of a held scope may lack a committed transaction, whose deltas rest on them.
     const held = term.holds.size > 0 ? this.#holdOf(term) : undefined;
+    // Rule X2: The rows may lack a committed transaction, whose deltas rest on them.
     if (held !== undefined) return this.#awaitRelease(now, held);
     this.#heldSince = undefined;
     if (this.#keys === undefined && mayRunPlain(this, term)) {
@@ -226,6 +226,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       () => (reads = this.#withLaterKeys(now, this.#readsOf(now))),
     );
     if (!isPrepared) return;
+    // Rule X5: Another leader may have told a participant to drop the attempt of this plan.
     if (term.isOver) return this.#startOver(now);
     // Rule L22: This check precedes every run, because another request of the call may have been
     // proposed while this one waited.
@@ -313,7 +314,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const expired = this.expiredKeys(reads.keys, reads.runAtMs);
     for (const key of expired) {
       const held = term.holds.ofKey(this.env.layout().partitioner, key);
-      // X2: The key is in another scope than the request, and an intent may keep it alive.
+      // Rule X2: The key is in another scope than the request, and an intent may keep it alive.
       if (held !== undefined) return this.#awaitRelease(now, held);
     }
     const written = plan.writes(this);
@@ -392,6 +393,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (commands.length > 0) {
       outcome = new LaterCommands(now, this, this.#term!, commands, staged).run(outcome);
     }
+    // Rule X1: A hold needs an entry even if its part changes no row.
     if (staged.rows.length === 0 && !holdChange) return this.#confirm(now, outcome, reads);
     this.#propose(now, staged, isDependent, outcome, holdChange);
     this.plan.onCommitted?.(now);
@@ -446,7 +448,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#mayHaveWritten ||= outcome !== undefined;
         return true;
       },
-      // X3: Only an entry can store a hold, or its end.
+      // Rule X3: Only an entry can store a hold, or its end.
       onDirect:
         mayBeDirect(admitted.request.call) && isOneWrite && holdChange === undefined
           ? () => {

@@ -46,7 +46,7 @@ export function tryDirectPut(now: Instant, put: DirectPut): boolean {
   if (term?.acceptsDirect(now) !== true || !mayBeDirect(request.call)) return false;
   if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
   if (env.turns.find(now, admitted, rowId.key) !== undefined) return false;
-  // X2: The intent of a held scope was planned from the row as it is.
+  // Rule X2: The intent of a held scope was planned from the row as it is.
   if (term.holds.ofKey(env.layout().partitioner, rowId.key) !== undefined) return false;
   const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
     if (put.hasResponded) return;

@@ -237,7 +237,7 @@ export class Term implements DeadlineTarget {
     const call = proposal.reply?.call;
     if (call?.isResent === true) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
     this.#queue.push(proposal);
-    // X2: The next plan must not see the scope, although the prepare is not chosen yet.
+    // Rule X2: The next plan must not see the scope, although the prepare is not chosen yet.
     if (proposal.holdChange?.kind === "take") this.holds.take(proposal.holdChange.held);
     if (this.#round !== undefined) return;
     // The turn in which a large commit is made has no time left to encode its entry.
@@ -499,7 +499,6 @@ export class Term implements DeadlineTarget {
     const previous = tail.entry;
     // Rule L20: The clock may be behind that of an earlier leader. It matters only after a reset.
     const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
-    // X3: The next leader finds only the last entry for sure, so that entry lists all holds.
     const holds = this.holds.listAfter(proposals);
     const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, holds, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
@@ -755,13 +754,13 @@ export class Term implements DeadlineTarget {
 
   #onHoldsChosen(now: Instant, { entry, proposals }: Round): void {
     if (!this.isLeading) {
-      // X3: The home of an inherited hold may have committed, or may still do so.
+      // Rule X3: The home of an inherited hold may have committed, or may still do so.
       this.holds.inherit(now, entry.holds);
       for (const held of this.holds.all) this.#env.onHeld(now, held);
     }
     for (const { holdChange } of proposals) {
       if (holdChange?.kind === "take") this.#env.onHeld(now, holdChange.held);
-      // X2: Ranges and indexes show only the rows, so the hold lasts until those have the deltas.
+      // Rule X2: Ranges show only the rows, so the hold lasts until those have the deltas.
       else if (holdChange !== undefined) this.#release(holdChange.held);
     }
   }

@@ -49,7 +49,7 @@ export class CrossPartition implements Homes {
     const { partitioner } = this.env.layout();
     const parts = partsOf(partitioner, whole);
     if (parts === undefined && request.body === whole) return admitted;
-    // X10: The key names the home under every layout, so a resent call finds its stored reply.
+    // Rule X10: The key names the home under every layout, so a resent call finds its stored reply.
     const own = parts?.find(({ scope }) => scope === scopeOf(partitioner, request.key));
     const body = own === undefined ? whole : bodyOf(whole, own, { kind: "decide" });
     const divided = own && { whole, own, others: parts!.filter((part) => part !== own) };
@@ -106,7 +106,7 @@ export class CrossPartition implements Homes {
   #askPlan({ attempt, decisionKey }: PeerStep): Plan {
     const reads = { keys: [decisionKey], needsQuorum: true };
     const run = (_now: Instant, write: PlannedWrite): Outcome => {
-      // X6: The attempt may still commit, so the row's present content says nothing about it.
+      // Rule X6: The attempt may still commit, so the row's present content says nothing about it.
       if (this.open.has(attempt)) return failed("OVERLOADED", `the home ${KEYS_BUSY_DETAIL}`);
       const value = valueOf(write, decisionKey);
       return "kind" in value ? value : resultOf(value, emptyReceipt(write.env, write.admitted));

@@ -48,7 +48,7 @@ export class DecisionRows {
   #verify(decisionKey: Key, done: (now: Instant, isFree: boolean) => void): void {
     this.#steps.ask({ attempt: NO_ATTEMPT, decisionKey }, (at, decision) => {
       if ("kind" in decision) return done(at, false);
-      // X7: A participant that found the row overwritten would drop its part of a commit.
+      // Rule X7: A participant that found the row overwritten would drop its part of a commit.
       this.#steps.finish(at, "apply", { ...decision, decisionKey }, decision.scopes, done);
     });
   }

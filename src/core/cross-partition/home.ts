@@ -140,12 +140,14 @@ export class HomePlan implements Plan {
     this.#homes.env.logs.defer((at) => this.waiters.release(at));
     const attempt = this.#attempt;
     if (attempt === undefined) return;
+    // Rule X5: A later term may choose a proposed decision, so the home must not drop its parts.
     if (phase !== "proposed") {
       this.#rows!.giveBack(attempt.decisionKey, true);
-      this.#homes.steps.finish(now, "drop", attempt, this.#scopes);
-    } else if (outcome?.kind === "result") this.#apply(now, attempt);
-    // X5: The decision may be chosen or not. The participants find that out by asking.
-    else this.#rows!.giveBack(attempt.decisionKey, false);
+      return this.#homes.steps.finish(now, "drop", attempt, this.#scopes);
+    }
+    if (outcome?.kind === "result") return this.#apply(now, attempt);
+    // Rule X7: The decision may be chosen or not, and the participants will ask for it.
+    this.#rows!.giveBack(attempt.decisionKey, false);
   }
 
   /** Step 1: Opens the attempt, unless its own checks already fail. */
@@ -175,8 +177,8 @@ export class HomePlan implements Plan {
 
   /** Step 2: Sends the next participant its part. The timeout grows by the time of each one. */
   #prepareNext(now: Instant, write: PlannedWrite): void {
-    // X8: All attempts take their scopes in one order, so no two of them wait for each other.
     const part = this.#batch.others[this.#scopes.length];
+    // Rule X8: All attempts take their scopes in one order, so no two of them wait for each other.
     if (part === undefined) {
       this.#phase = "prepared";
       return write.proceed(now);
@@ -190,9 +192,9 @@ export class HomePlan implements Plan {
     steps.send(batchKeysOf(part)[0]!, body, { timeoutMs, ttlMs, traceparent }, (at, outcome) => {
       // The drop of an attempt that has ended may have overtaken this prepare.
       if (this.#phase === "ended") return steps.finish(at, "drop", attempt, [scope]);
+      // Rule X4: A second prepare could arrive after the finish, and would be applied again.
       if (outcome.kind === "failed") {
         if (outcome.code !== "OUTCOME_UNKNOWN") this.#scopes.pop();
-        // X4: A second prepare could arrive after the finish, and would be applied again.
         return this.#fail(at, write, this.#inBatch(outcome, part));
       }
       this.#hasIntents ||= part.items.length > 0;
@@ -234,7 +236,7 @@ export class HomePlan implements Plan {
 
   /** Step 5: Finishes the participants of a chosen decision. */
   #apply(now: Instant, attempt: Attempt): void {
-    // X7: The row is free only once no participant can ask for this decision.
+    // Rule X7: The row is free only once no participant can ask for this decision.
     const giveBack = (_: Instant, isFinished: boolean): void =>
       this.#rows!.giveBack(attempt.decisionKey, isFinished);
     // X13: A finish must not reach a backup that lacks the decision.

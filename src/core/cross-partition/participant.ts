@@ -53,7 +53,7 @@ export class PreparePlan implements Plan {
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
-    // X10: The home has another layout, so the hold would not cover the keys of the part.
+    // Rule X1: The home has another layout, so the hold would not cover the keys of the part.
     if (!this.#isOfScope) return failed("QUORUM_NOT_MET", "a bucket of the transaction is moving");
     const part = this.#part.run(now, write);
     if (part === undefined || "kind" in part) return part;
@@ -65,9 +65,9 @@ export class PreparePlan implements Plan {
     const held = new HeldScope({ attempt, decisionKey, scope, buckets }, now, changes);
     // X13: The decision must not reach a backup that lacks the intent.
     this.awaitsJournals = intent !== undefined;
+    // Rule X1: The checks must hold until the decision, so a part without changes is held too.
     return {
       ...commitOf(intent === undefined ? [] : [intent], result),
-      // X1: The checks must hold until the decision, so a part without changes is held too.
       holdChange: { kind: "take", held },
       mayUseReserve: changes.every(isDelete),
     };
@@ -136,7 +136,7 @@ export class FinishPlan implements Plan {
     const applied = held.hold.buckets.length === 0 ? undefined : this.#changesOf(write, held);
     if (applied !== undefined && "kind" in applied) return applied;
     const changes = applied === undefined ? [] : [...applied, this.#removalOf(write)];
-    // X12: Every request of the scope waits for the finish, so it also runs on a full disk.
+    // Rule X12: Every request of the scope waits for the finish, so it also runs on a full disk.
     const mayUseReserve = true;
     return {
       ...commitOf(changes, EMPTY_BYTES),
@@ -150,7 +150,7 @@ export class FinishPlan implements Plan {
     const term = this.#env.logs.termOf(this.#partition);
     assert(term !== undefined, "a finish of scope {} is planned outside of a term", scope);
     const held = term.holds.get(scope);
-    // X9: A finish can be late or repeated, and must not decide a later attempt.
+    // Rule X9: A finish can be late or repeated, and must not decide a later attempt.
     return held?.hold.attempt === attempt ? held : undefined;
   }
 
@@ -162,7 +162,7 @@ export class FinishPlan implements Plan {
     const value = valueOf(write, this.#intentKey);
     if ("kind" in value) return value;
     const intent = decodeIntent(value);
-    // X9: The deltas must be applied only once, because later commits may delete their values.
+    // Rule X9: The deltas must be applied only once, because later commits may delete their values.
     if (intent?.attempt !== this.#step.attempt) return undefined;
     if (this.#step.kind === "drop") return [];
     if (held.changes !== undefined) return held.changes;

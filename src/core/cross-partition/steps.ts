@@ -93,14 +93,14 @@ export class CommitSteps {
     let isResolving = false;
     const onDecision: Done<Decision | Failed> = (at, decision) => {
       if ("kind" in decision) return void (isResolving = false);
-      // X6: The row keeps a decision until its participants have finished, so any other content
-      // means that the attempt has not committed.
+      // Rule X6: The row keeps a decision until its participants have finished, so any other
+      // content means that the attempt has not committed.
       const kind = decision.attempt === hold.attempt ? "apply" : "drop";
       this.finish(at, kind, hold, [hold.scope], () => (isResolving = false));
     };
     const deadline: Deadline = new Deadline({
       onDeadline: (at) => {
-        // X12: A finish is repeated until it succeeds, whether or not a request waits for it.
+        // Rule X12: A finish is repeated until it succeeds, whether or not a request waits for it.
         deadlines.set(deadline, at + ASK_MS);
         if (!isResolving) this.ask(hold, onDecision);
         isResolving = true;

@@ -79,6 +79,7 @@ export class HeldScopes {
   listAfter(
     commits: readonly { readonly holdChange?: HoldChange | undefined }[],
   ): readonly ScopeHold[] {
+    // Rule X3: The next leader finds only the last entry for sure, so that entry lists all holds.
     for (const { holdChange } of commits) {
       if (holdChange === undefined) continue;
       const { hold } = holdChange.held;

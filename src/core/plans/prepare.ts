@@ -377,7 +377,7 @@ export class PreparedKeys implements PrepareState {
 
   #isReady(now: Instant, key: Key): boolean {
     const { request } = this.admitted;
-    // X12: The plan that holds the key may itself be waiting for this finish.
+    // Rule X12: The plan that holds the key may itself be waiting for this finish.
     const passes = isReadOnly(request.operation) || resolvesHold(request);
     const hold = passes ? undefined : this.#holdOf(key);
     if (hold === undefined) return this.#hasIndex(now, key);

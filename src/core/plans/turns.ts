@@ -149,7 +149,7 @@ export class TurnWait implements DeadlineTarget {
     // This comes first, because after a pause of this node the prepared rows may be outdated.
     if (now >= this.#waitsUntil) return STILL_WAITING;
     const hasConflict = conflicted.length > 0 || this.#claim !== undefined;
-    // X8: The owner of the turn may need a scope that the home of this part holds already.
+    // Rule X8: The owner of the turn may need a scope that the home of this part holds already.
     if (isPartOfTransaction(write.admitted)) {
       const isTaken =
         writes.some((key) => turns.find(now, write.admitted, key)) ||

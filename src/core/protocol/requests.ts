@@ -108,7 +108,7 @@ export function stepOf({ operation, body }: ClientRequest): CommitStep | undefin
 /** Whether the request is a finish, or the question that leads to one. Neither has a part. */
 export function resolvesHold(request: ClientRequest): boolean {
   const kind = stepOf(request)?.kind;
-  // X4: A prepare is not among these, because it must never be sent twice.
+  // Rule X4: A prepare is not among these, because it must never be sent twice.
   return kind === "apply" || kind === "drop" || kind === "ask";
 }
 

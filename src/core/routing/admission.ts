@@ -68,8 +68,8 @@ export function admit(
   const partition = former ?? rowId.partition;
   const bytes = commandBytes(request) + request.context.length + laterBytes(request);
   const timeoutMs = timeoutMsOf(request, env.config);
-  // X12: The requests that fill the node may be waiting for this one. The sender of a prepare has
-  // admitted its whole transaction already.
+  // Rule X12: The requests that fill the node may be waiting for this one. The sender of a prepare
+  // has admitted its whole transaction already.
   const isExempt = resolvesHold(request) || (forwarder === undefined && !!stepOf(request));
   const excess = isExempt ? undefined : env.capacity.check(now, bytes, timeoutMs);
   const problem = excess ?? checkLimits(env, request);

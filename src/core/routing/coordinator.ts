@@ -262,7 +262,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     forwarder: NodeId | undefined,
     digest?: ForwarderDigest,
   ): void {
-    // X12: A step could apply half of a transaction, or hold a scope forever.
+    // Rule X12: A step could apply half of a transaction, or hold a scope forever.
     if (forwarder === undefined && stepOf(request) !== undefined) {
       const refusal = failed("FORBIDDEN", "only a node may send a step of a transaction");
       return this.#reject(request, forwarder, refusal);
