@@ -203,6 +203,14 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     return this.#operations.size;
   }
 
+  /** The open operations of the steps that homes and participants send each other. */
+  get openSteps(): number {
+    const steps = [...this.#operations.ids()].map((id) => {
+      return stepOf(this.#operations.get(id)!.admitted.request);
+    });
+    return steps.filter((step) => step !== undefined && step.kind !== "decide").length;
+  }
+
   /** Call this after `config` has changed. */
   onReconfigured(): void {
     this.capacity.onReconfigured();

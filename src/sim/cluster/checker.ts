@@ -63,6 +63,8 @@ export interface RunView {
   isUp(node: NodeId): boolean;
   /** Returns `Node.openRequests`, or 0 if the node is down. */
   openRequests(node: NodeId): number;
+  /** Returns how many of those are steps of transactions across partitions. */
+  openSteps(node: NodeId): number;
   /** Returns the number of open requests that have no response yet. */
   requestsInFlight(node: NodeId): number;
   /** Returns the wall time by which the node judges expiry. */

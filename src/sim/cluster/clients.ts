@@ -48,7 +48,7 @@ import {
   unavailable,
 } from "../../core/retry/call-outcome.ts";
 import { type ClientState, ClientOperation, type UpdateRequest } from "./client-operation.ts";
-import { isCommandKey, SECOND_BUCKET } from "./commands.ts";
+import { isCommandKey, SECOND_BUCKET, THIRD_BUCKET } from "./commands.ts";
 import { type OperationStatus, RecordedEntry } from "./history.ts";
 import type { Recorder } from "./recorder.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -113,9 +113,10 @@ interface PendingRequest {
 
 /** Returns the key with this name in the bucket. A JSON array names a tuple key. */
 export function keyIn(bucket: SimulatedBucket, text: string): Key {
-  if (!text.startsWith("[")) return keyOf(bucket, toBinary(text));
+  const own = isCommandKey(text) && text.includes(THIRD_BUCKET) ? THIRD_BUCKET : bucket;
+  if (!text.startsWith("[")) return keyOf(own, toBinary(text));
   const isSecond = isCommandKey(text) && text.includes(SECOND_BUCKET);
-  return tupleKeyOf(isSecond ? SECOND_BUCKET : bucket, JSON.parse(text) as Tuple);
+  return tupleKeyOf(isSecond ? SECOND_BUCKET : own, JSON.parse(text) as Tuple);
 }
 
 /** A client gives up this long after the node's own timeout. */
@@ -234,7 +235,8 @@ export class Clients {
   ): ClientOperation {
     const { operation, key, r, w, session, ttlMs } = request;
     const named = bucketOf(key);
-    const bucket = (named === SECOND_BUCKET ? "linearizable" : named) as SimulatedBucket;
+    const isFurther = named === SECOND_BUCKET || named === THIRD_BUCKET;
+    const bucket = (isFurther ? "linearizable" : named) as SimulatedBucket;
     const host = this.#hostFor(node);
     const options = { bucket, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });

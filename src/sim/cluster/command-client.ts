@@ -13,6 +13,7 @@ import {
   decodeAtomicResults,
   decodePreviewResult,
 } from "../../core/protocol/atomic-batch.ts";
+import { homeKeyOf, partsOf } from "../../core/protocol/batch-parts.ts";
 import { decodeRangeResult, RANGE_END } from "../../core/protocol/range.ts";
 import {
   type ClientRequest,
@@ -28,6 +29,7 @@ import {
   ANY_TIME,
   type SimulatedCommand,
   type CommandEntry,
+  firstKeyOf,
   isInRange,
   type Mutation,
   type NamedValue,
@@ -36,6 +38,7 @@ import {
   type Reply,
   type PlainWrite,
   type KeyCommand,
+  tagOf,
   versionedKeyOf,
 } from "./commands.ts";
 import { encodeScript, hasWrites, outcomesOf, type ScriptOutcome } from "./script.ts";
@@ -106,6 +109,8 @@ export class CommandClient {
       ignoresContext,
     }));
     const request = { ...first!, ...options, later };
+    const { partitioner } = this.#sim.layout;
+    const isDivided = first!.operation === "batch" && !!partsOf(partitioner, first!.body);
     const operation = this.#caller
       ? this.#client.sendThrough(this.#caller, request, node)
       : this.#client.send(request, node, this.#retries);
@@ -121,6 +126,8 @@ export class CommandClient {
         const lacksValue = command.kind === "range" && hasDamagedEntry(outcome);
         const isAnswered = outcome.kind === "failed" ? DATA_ERRORS.has(outcome.code) : !lacksValue;
         const hasFailed = lacksValue || (at > 0 && !isUnknown);
+        const token = isAnswered && whole.kind !== "failed" ? whole.receipt.sequence : undefined;
+        const name = command.kind === "batch" ? this.#names.get(request.key)! : firstKeyOf(command);
         const entry: CommandEntry = {
           command,
           node,
@@ -132,7 +139,9 @@ export class CommandClient {
           endedAt: this.#sim.commandHistory.length,
           isFinal,
           call: operation.entry,
-          token: isAnswered && whole.kind !== "failed" ? whole.receipt.sequence : undefined,
+          token,
+          tokens: token === undefined ? new Map() : tokensOf(command, outcome, name, token),
+          isDivided,
           earlier: [...earlier],
         };
         const versioned = entry.reply && versionedKeyOf(command, entry.reply);
@@ -205,8 +214,14 @@ export class CommandClient {
   }
 
   #requestOf(command: SimulatedCommand): ClientRequest {
-    const key = this.keyOf("commands" in command ? command.commands[0]!.key : command.key);
-    return clientRequest({ ...this.#fieldsOf(command), key });
+    const home = command.kind === "batch" ? command.home : undefined;
+    const key = this.keyOf(home ?? firstKeyOf(command));
+    const request = clientRequest({ ...this.#fieldsOf(command), key });
+    if (request.operation !== "batch" || home !== undefined) return request;
+    return clientRequest({
+      ...request,
+      key: homeKeyOf(this.#sim.layout.partitioner, request.body),
+    });
   }
 
   #fieldsOf(command: SimulatedCommand): Omit<ClientRequestInit, "key"> {
@@ -283,6 +298,21 @@ export class CommandClient {
     });
     return next === undefined ? { parts } : { parts, lastKey: nameOf(next) };
   }
+}
+
+/** `token` is that of the receipt, and `name` the key of the request. */
+function tokensOf(
+  command: SimulatedCommand,
+  outcome: CallOutcome,
+  name: string,
+  token: number,
+): ReadonlyMap<string, number> {
+  const tokens = new Map([[tagOf(name), token]]);
+  if (command.kind !== "batch" || outcome.kind !== "result") return tokens;
+  for (const [at, result] of decodeAtomicResults(outcome.result)!.entries()) {
+    tokens.set(tagOf(command.commands[at]!.key), result.token ?? token);
+  }
+  return tokens;
 }
 
 /**

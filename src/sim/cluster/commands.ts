@@ -14,6 +14,10 @@ export type ValueType = (typeof VALUE_TYPES)[number];
 export const COMMAND_KEY_MARK = "cmd~";
 /** A tuple with this in its name is a key of the bucket with this name. */
 export const SECOND_BUCKET = "second";
+/** The same for any key, and for a bucket that is placed independently of the others. */
+export const THIRD_BUCKET = "third";
+/** If a group has several hash tags or first parts, they differ only after this mark. */
+export const TAG_MARK = "+";
 /** The names of the two keys in a group that record its scripts end with these. */
 export const COUNTER = "counter";
 export const LOG = "log";
@@ -110,6 +114,8 @@ export type SimulatedCommand =
       readonly commands: readonly (PlainWrite | Mutation)[];
       /** The keys and prefixes that must be unchanged since their last versioned read. */
       readonly checks?: readonly string[];
+      /** The key or prefix of the request. By default, it is chosen as by the client library. */
+      readonly home?: string;
     }
   /** Mutations of one key and then its query, which is the only command with a reply. */
   | { readonly kind: "preview"; readonly commands: readonly [...Mutation[], Query] }
@@ -190,6 +196,10 @@ export interface CommandEntry {
   readonly call: HistoryEntry;
   /** The fencing token of a command that has succeeded in a linearizable bucket. */
   readonly token: number | undefined;
+  /** The fencing tokens by `tagOf` their keys. A batch has one for each scope that it writes. */
+  readonly tokens: ReadonlyMap<string, number>;
+  /** Whether it is a batch whose keys were in several scopes when it was sent. */
+  readonly isDivided: boolean;
   /** The commands before it in its run, with which it shares `call` and `token`. */
   readonly earlier: readonly CommandEntry[];
 }
@@ -202,9 +212,19 @@ export function isCommandKey(key: string): boolean {
   return key.includes(COMMAND_KEY_MARK);
 }
 
-/** Names the bucket, and the hash tag or first part that all keys of the command share. */
+/** Returns a key or prefix that the command uses. A batch may have only checks. */
+export function firstKeyOf(command: SimulatedCommand): string {
+  return keysOf(command)[0] ?? (command as { checks: readonly string[] }).checks[0]!;
+}
+
+/** Returns the hash tag or first part of a key. Keys that share it are always in one scope. */
+export function tagOf(key: string): string {
+  return /^(?:\{|\[")([^"}]*)/.exec(key)?.[1] ?? "";
+}
+
+/** Names the bucket, and the start of `tagOf` that all keys of the command share. */
 export function groupOf({ command, call }: CommandEntry): string {
-  return `${call.bucket} ${/^(?:\{|\[")([^"}]*)/.exec(keysOf(command)[0]!)?.[1] ?? ""}`;
+  return `${call.bucket} ${tagOf(firstKeyOf(command)).split(TAG_MARK)[0]}`;
 }
 
 /** Whether `name` is the key, or a tuple of one part with which the key starts. */

@@ -54,6 +54,8 @@ const CLUSTER_FAULTS = [
   "vote-held",
   "entry-preempted",
   "cut-in-move",
+  "crash-in-commit",
+  "preempted-in-commit",
 ] as const;
 
 /** The name under which an injected fault is counted. */

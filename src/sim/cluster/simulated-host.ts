@@ -399,6 +399,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.openRequests ?? 0;
   }
 
+  get openSteps(): number {
+    return this.#node?.subsystems.coordinator.openSteps ?? 0;
+  }
+
   get requestsInFlight(): number {
     return this.#node?.subsystems.load.report(this.#scheduler.now + this.#originMs).inFlight ?? 0;
   }

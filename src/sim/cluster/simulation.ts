@@ -415,6 +415,11 @@ export class Simulation implements RunView {
     return this.#host(node).openRequests;
   }
 
+  /** Returns how many of the open requests are steps of transactions across partitions. */
+  openSteps(node: NodeId): number {
+    return this.#host(node).openSteps;
+  }
+
   /** Returns the number of open requests that have no response yet. */
   requestsInFlight(node: NodeId): number {
     return this.#host(node).requestsInFlight;

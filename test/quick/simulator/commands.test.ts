@@ -36,6 +36,8 @@ function checkWith(factory: CheckerFactory, bucket: SimulatedBucket = "strict") 
         sentAt: overlaps ? at - 1 : at,
         endedAt: at,
         token: undefined,
+        tokens: new Map(),
+        isDivided: false,
         earlier: [],
         isFinal: false,
         call: {

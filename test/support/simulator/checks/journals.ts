@@ -47,7 +47,7 @@ import { type JournalEntry, NO_STAMP } from "#src/core/journal/entry.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
-import { writesOf } from "#src/sim/cluster/commands.ts";
+import { tagOf, writesOf } from "#src/sim/cluster/commands.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { ArchiveRecord, FeedRecord } from "#src/sim/cluster/journal-history.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
@@ -431,7 +431,8 @@ class RestoreChecker extends BaseChecker {
         return { ...call, key: keyIn(call.bucket, write.key), value: write.value };
       });
       const buckets = new Set(puts.map(({ key }) => bucketOf(key)));
-      return buckets.size > 1 && call.invokedAt > since ? [puts] : [];
+      const tags = new Set(writesOf(entry).map(([{ key }]) => tagOf(key)));
+      return buckets.size > 1 && tags.size === 1 && call.invokedAt > since ? [puts] : [];
     });
   }
 

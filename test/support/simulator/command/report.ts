@@ -52,6 +52,7 @@ export function printSweep(report: SimSweepReport): void {
   print(`verdicts     ${formatCounts(verdicts)}`);
   print(`virtual time ${(virtualMs / YEAR_MS).toFixed(4)} years, ${events} events`);
   print(`operations   ${totalOf(operations)}: ${formatCounts(operations)}`);
+  print(`transactions ${summary.dividedCommits} have committed across partitions`);
   print(`injections   ${hits} took effect, at least ${fewestHits} per run`);
   print(`faults       ${formatCounts(faults)}`);
   print(`events       ${formatCounts(eventCounts)}`);

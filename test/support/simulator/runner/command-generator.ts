@@ -12,6 +12,7 @@ import {
   type CommandEntry,
   COUNTER,
   type KeyCommand,
+  firstKeyOf,
   keysOf,
   LOG,
   type Mutation,
@@ -77,7 +78,7 @@ export class CommandGenerator implements GroupGenerator {
 
   /** Returns a key in the bucket and partition of the command. */
   targetOf(command: SimulatedCommand): TypedKey {
-    const [first] = keysOf(command);
+    const first = firstKeyOf(command);
     return this.#targets.find(({ key }) => key === first) ?? this.#targets[0]!;
   }
 
@@ -126,13 +127,35 @@ export class CommandGenerator implements GroupGenerator {
 
   /** Returns a push to the group's queue: alone, in a batch or in a script. */
   nextPush(): SimulatedCommand {
-    const { key } = this.#group.queue!;
-    const push = { kind: "mutate", key, type: "list", steps: this.#drawChanges("list") } as const;
+    const push = this.#drawPush();
     const draw = this.#random.integer(4);
     if (draw < 2) return push;
     if (draw === 2) return { kind: "batch", commands: [push] };
     const other = this.#drawKeyCommand(this.#random.pick(this.#targets), true);
     return { kind: "script", commands: [other, push], commits: true };
+  }
+
+  /** Returns this group's writes in a batch that covers other groups too. */
+  nextPart(step: number): readonly (PlainWrite | Mutation)[] {
+    const random = this.#random;
+    this.#step = step;
+    if (this.#group.queue !== undefined && random.chance(PUSH_RATE)) return [this.#drawPush()];
+    const targets = new Set([random.pick(this.#targets), random.pick(this.#targets)]);
+    return [...targets].flatMap((target) => this.#drawItems(target));
+  }
+
+  /** Returns a read whose version a batch can check. */
+  nextVersionedRead(): SimulatedCommand {
+    const { weights, prefix } = this.#group;
+    const target = this.#random.pick(this.#targets);
+    if (weights === undefined) return { kind: "preview", commands: [this.#drawWholeRead(target)] };
+    const range = { kind: "range", key: prefix, reverse: false, limit: 100 } as const;
+    return this.#random.chance(0.4) ? range : { kind: "get", key: target.key };
+  }
+
+  #drawPush(): Mutation {
+    const { key } = this.#group.queue!;
+    return { kind: "mutate", key, type: "list", steps: this.#drawChanges("list") };
   }
 
   #drawByWeight(target: Target, weights: Weights, checkable: readonly string[]): SimulatedCommand {
@@ -192,15 +215,17 @@ export class CommandGenerator implements GroupGenerator {
       return this.#group.prefix !== "" || plainKeyOf(id) === plainKeyOf(first.id);
     });
     const targets = new Set([first, ...this.#several(() => random.pick(related))]);
-    const commands = [...targets].flatMap((target): readonly (PlainWrite | Mutation)[] => {
-      const plainRate = target.type === "text" ? 0.5 : this.#group.mixesTypes ? 0.15 : 0;
-      return this.#group.weights || target.hasWrongType || random.chance(plainRate)
-        ? [this.#drawPlainWrite(target.key)]
-        : this.#several(() => this.#drawMutation(target));
-    });
+    const commands = [...targets].flatMap((target) => this.#drawItems(target));
     const names = [this.#group.prefix, ...this.#targets.map(({ key }) => key)];
     const checks = names.filter((name) => random.chance(0.3) && checkable.includes(name));
     return { kind: "batch", commands, checks: first.bucket === "linearizable" ? checks : [] };
+  }
+
+  #drawItems(target: Target): readonly (PlainWrite | Mutation)[] {
+    const plainRate = target.type === "text" ? 0.5 : this.#group.mixesTypes ? 0.15 : 0;
+    return this.#group.weights || target.hasWrongType || this.#random.chance(plainRate)
+      ? [this.#drawPlainWrite(target.key)]
+      : this.#several(() => this.#drawMutation(target));
   }
 
   #drawPreview(target: Target): SimulatedCommand {

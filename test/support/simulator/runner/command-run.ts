@@ -1,7 +1,7 @@
 /** The options of runs with commands (`workload.ts`): their buckets and their faults. */
 import { Random } from "#src/core/base/random.ts";
 import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts";
-import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
+import { SECOND_BUCKET, THIRD_BUCKET } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { CommandOptions } from "./workload-options.ts";
 import { WINDOW_FAULTS } from "./narrow-windows.ts";
@@ -17,6 +17,7 @@ const COMMANDS: CommandOptions = {
   failoverRate: 0.2,
   followerRate: 0.2,
 };
+const LINEARIZABLE_SHAPES = COMMANDS.shapes.flatMap((shape) => [shape, "spread"] as const);
 const PLAIN_OPERATIONS_MAX = 100;
 const LINEARIZABLE_KEYS_MAX = 3;
 const LEASE_BLOCK_MIN = 32;
@@ -106,7 +107,11 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
     contextRate: 0,
     sessionRate: 0,
   } as const;
-  const run = withCommands(withModel({ ...drawn, workload }), { teams: [3, 4], failoverRate: 0 });
+  const run = withCommands(withModel({ ...drawn, workload }), {
+    teams: [3, 4],
+    failoverRate: 0,
+    shapes: LINEARIZABLE_SHAPES,
+  });
   // With fewer than three voters, a majority does not survive the loss of one.
   const mayLoseData = Math.min(nodes, replicas) >= 3 && drawn.nemesis.dataLossNodes > 0;
   const losses = { dataLossNodes: mayLoseData ? nodes : 0, oneLossAtATime: true };
@@ -145,6 +150,26 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
   };
   const shapes = [...commands!.shapes, "buckets", "buckets", "buckets"] as const;
   return withCommands({ ...drawn, simulation: { ...simulation, buckets } }, { shapes });
+}
+
+/**
+ * Declares the further bucket of the groups with the shape `spread`, which is otherwise sharded.
+ * Apply this after the kinds of run, because it takes its journal and its moves from the first.
+ */
+export function withThirdBucket(drawn: RunOptions): RunOptions {
+  const { simulation, nemesis } = drawn;
+  const { journal } = simulation.buckets?.["linearizable"] ?? {};
+  const isGrouped = new Random(simulation.seed).fork("third bucket").chance(0.6);
+  const third = { ...(isGrouped && { group: THIRD_BUCKET }), ...(journal && { journal }) };
+  const buckets = {
+    ...simulation.buckets,
+    [THIRD_BUCKET]: { kind: "linearizable", ...third },
+  } as const;
+  const moves = nemesis.moves && {
+    ...nemesis.moves,
+    buckets: [...nemesis.moves.buckets, THIRD_BUCKET],
+  };
+  return { ...drawn, simulation: { ...simulation, buckets }, nemesis: { ...nemesis, moves } };
 }
 
 /**

@@ -88,8 +88,9 @@ export function plainGroup(random: Random, options: WorkloadOptions, client: str
   };
 }
 
-interface GroupOptions {
-  readonly number: number;
+export interface GroupOptions {
+  /** It follows `COMMAND_KEY_MARK` in the hash tag or first part. */
+  readonly number: number | string;
   readonly bucket: SimulatedBucket;
   readonly shape: GroupShape;
   readonly hasTtls: boolean;

@@ -6,9 +6,16 @@
  *     vote-held           a vote reaches its leader only after that has taken a later ballot
  *     entry-preempted     an entry reaches only some acceptors before another node takes the ballot
  *     cut-in-move         a node is cut off just when one has adopted a step of a layout change
+ *
+ * The others strike the leader of a home or a participant in a transaction across partitions, when
+ * it sends an entry with a hold, a decision or a finish.
+ *
+ *     crash-in-commit       it crashes
+ *     preempted-in-commit   another node takes its ballot
  */
 import type { Random } from "#src/core/base/random.ts";
-import type { LogMessage } from "#src/core/commit-log/messages.ts";
+import type { LogEntry, LogMessage } from "#src/core/commit-log/messages.ts";
+import { isReserved } from "#src/core/model/buckets/catalogue.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
@@ -17,6 +24,8 @@ export const WINDOW_FAULTS = [
   "vote-held",
   "entry-preempted",
   "cut-in-move",
+  "crash-in-commit",
+  "preempted-in-commit",
 ] as const;
 
 export type WindowFault = (typeof WINDOW_FAULTS)[number];
@@ -24,6 +33,8 @@ export type WindowFault = (typeof WINDOW_FAULTS)[number];
 interface ArmedFault {
   readonly random: Random;
   readonly durationMs: number;
+  /** The number of opportunities that it lets pass. */
+  skipsLeft: number;
 }
 
 /** A link that is held until its receiver has sent this many more requests under a new ballot. */
@@ -39,6 +50,8 @@ const VOTES: ReadonlySet<string> = new Set(["log-promised", "log-accepted", "log
 const REQUESTS: ReadonlySet<string> = new Set(["log-prepare", "log-accept", "log-confirm"]);
 /** An election, an inherited entry and a read, each with two peers. */
 const REQUESTS_LEFT_MAX = 8;
+/** Two prepares, a decision and two finishes, each sent to two peers. */
+const COMMIT_MESSAGES = 10;
 
 export class NarrowWindows {
   readonly #sim: Simulation;
@@ -66,15 +79,16 @@ export class NarrowWindows {
     });
   }
 
-  /** The fault strikes at its next opportunity. */
+  /** The fault strikes at its next opportunity, or at any step of the next transaction. */
   arm(kind: WindowFault, random: Random, durationMs: number): void {
-    this.#armed.set(kind, { random, durationMs });
+    const skipsLeft = kind.endsWith("in-commit") ? random.integer(COMMIT_MESSAGES) : 0;
+    this.#armed.set(kind, { random, durationMs, skipsLeft });
   }
 
   /** An observer must not act on the cluster, so the fault follows the current event. */
   #fire(kind: WindowFault, strike: (fault: ArmedFault) => void): void {
     const fault = this.#armed.get(kind);
-    if (fault === undefined) return;
+    if (fault === undefined || fault.skipsLeft-- > 0) return;
     this.#armed.delete(kind);
     this.#later(0, () => {
       this.#sim.countFault(kind);
@@ -93,6 +107,10 @@ export class NarrowWindows {
     if (message.kind === "log-accept" && message.entry.rows.length > 0) {
       this.#fire("entry-preempted", (fault) => this.#preempt(from, partition, fault));
     }
+    if (message.kind === "log-accept" && isOfCommit(message.entry)) {
+      this.#fire("crash-in-commit", (fault) => this.#crashSoon(from, fault));
+      this.#fire("preempted-in-commit", (fault) => this.#preempt(from, partition, fault));
+    }
     for (const vote of REQUESTS.has(kind) ? this.#heldVotes : []) {
       const isLater =
         vote.leader === from && vote.partition === partition && counter > vote.counter;
@@ -105,6 +123,13 @@ export class NarrowWindows {
     if (node.isDown) return;
     node.crash({ silent: random.chance(0.3), crashScope: "machine" });
     this.#later(durationMs * random.fraction(), () => node.isDown && node.restart());
+  }
+
+  /** The crash comes before the entry is chosen, or just after that. */
+  #crashSoon(id: NodeId, fault: ArmedFault): void {
+    const { delayMs, delayMsMean } = this.#sim.network.options;
+    const roundMs = 2 * (delayMs + delayMsMean);
+    this.#later(2 * roundMs * fault.random.fraction(), () => this.#crash(id, fault));
   }
 
   /** Another holder takes the ballot, and the leader then takes it back. */
@@ -143,4 +168,8 @@ export class NarrowWindows {
     const cut = this.#sim.network.partition([node], undefined, { direction });
     this.#later(durationMs, () => cut.heal());
   }
+}
+
+function isOfCommit({ holds, rows }: LogEntry): boolean {
+  return holds.length > 0 || rows.some(({ key }) => isReserved(key));
 }

@@ -13,6 +13,7 @@ import {
   withOverwrites,
   withSecondBucket,
   withSingleFaults,
+  withThirdBucket,
   withOutagesInBucket,
   withPlannedOperations,
 } from "./command-run.ts";
@@ -177,9 +178,9 @@ export function drawRunOf(
 ): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
   const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
-  const isLinearizable = run.workload.buckets.includes("linearizable");
+  if (!run.workload.buckets.includes("linearizable")) return run;
   // A move would separate the two buckets.
-  return isLinearizable && !kinds.includes("moves") ? withSecondBucket(run) : run;
+  return withThirdBucket(kinds.includes("moves") ? run : withSecondBucket(run));
 }
 
 /** Draws the kinds of a mixed run. */

@@ -84,6 +84,8 @@ export interface RunResult {
   readonly virtualMs: number;
   /** The number of operations by final status. */
   readonly operations: Readonly<Record<OperationStatus, number>>;
+  /** The number of acknowledged batches that have committed in several scopes. */
+  readonly dividedCommits: number;
   /** The client steps that ran, which the shrinker can skip. */
   readonly steps: readonly number[];
   /** The names of the fault injections performed, which the shrinker can skip. */
@@ -698,6 +700,9 @@ class Run {
       events: sim.events,
       virtualMs: sim.now,
       operations,
+      dividedCommits: sim.commandHistory.filter(({ isDivided, tokens }) => {
+        return isDivided && tokens.size > 1;
+      }).length,
       steps: this.#workload.stepsDone,
       injections,
       hits,

@@ -28,6 +28,8 @@ export interface SweepSummary {
   readonly virtualMs: number;
   /** The number of operations by final status. */
   readonly operations: ReadonlyMap<string, number>;
+  /** The number of acknowledged batches that have committed in several scopes. */
+  readonly dividedCommits: number;
   /** The total number of injections that took effect. */
   readonly hits: number;
   /** The lowest number of effective injections in any run. */
@@ -48,6 +50,9 @@ export interface SweepSummary {
 
 /** The number of seeds from which a sweep checks its coverage. */
 export const COVERAGE_SEEDS_MIN = 200;
+
+/** The number of linearizable runs from which one must commit a batch in several scopes. */
+const DIVIDED_SEEDS_MIN = 10;
 
 const SKIPPED_SHARE_MAX = 0.25;
 
@@ -175,6 +180,8 @@ export class SweepTotals {
   readonly #tooFewFaults: string[] = [];
   /** Excludes runs with linearizable buckets or few kinds of faults, which lack many events. */
   #coveringRuns = 0;
+  #linearizableRuns = 0;
+  #dividedCommits = 0;
   #isElastic = false;
   #hasRegions = false;
   #hasWindows = false;
@@ -191,6 +198,8 @@ export class SweepTotals {
     if (!workload.buckets.includes("linearizable") && nemesis.outages === undefined) {
       this.#coveringRuns++;
     }
+    if (workload.buckets.includes("linearizable")) this.#linearizableRuns++;
+    this.#dividedCommits += result.dividedCommits;
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;
     this.#hasWindows ||= result.options.nemesis.windows !== undefined;
@@ -212,6 +221,9 @@ export class SweepTotals {
   summary(): SweepSummary {
     const uncovered = this.#coveringRuns >= COVERAGE_SEEDS_MIN ? this.#missing() : [];
     const missing = [...this.#tooFewFaults, ...uncovered];
+    if (this.#linearizableRuns >= DIVIDED_SEEDS_MIN && this.#dividedCommits === 0) {
+      missing.push("a commit of a transaction across partitions");
+    }
     return {
       runs: this.#runs,
       verdicts: this.#verdicts,
@@ -219,6 +231,7 @@ export class SweepTotals {
       events: this.#events,
       virtualMs: this.#virtualMs,
       operations: this.#operations,
+      dividedCommits: this.#dividedCommits,
       hits: this.#hits,
       fewestHits: this.#fewestHits,
       faults: this.#faults,

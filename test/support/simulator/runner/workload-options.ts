@@ -49,9 +49,9 @@ export interface WorkloadOptions {
 /**
  * Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. `buckets`
  * has plain keys in one bucket, and indexed tuples in a second one. `overwrites` has the commands
- * of `overwrite-generator.ts`.
+ * of `overwrite-generator.ts`, and `spread` those of `spread-generator.ts`.
  */
-export type GroupShape = "slot" | "tuples" | "nested" | "buckets" | "overwrites";
+export type GroupShape = "slot" | "tuples" | "nested" | "buckets" | "overwrites" | "spread";
 
 /** The teams of clients that send commands of every kind. */
 export interface CommandOptions {

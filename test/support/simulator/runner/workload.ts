@@ -18,8 +18,9 @@ import { CONTEXTS_MAX, PlainClient } from "#src/sim/cluster/plain-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { LibraryClient } from "../client-library/library-client.ts";
 import { CommandGenerator, type GroupGenerator } from "./command-generator.ts";
-import { drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import { drawGroup, type KeyGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
 import { OverwriteGenerator } from "./overwrite-generator.ts";
+import { drawSpreadGroups, SpreadGenerator } from "./spread-generator.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 
@@ -209,19 +210,24 @@ export class RandomWorkload {
     const shape = random.pick(commands.shapes);
     const library = this.#libraries.length > 0 ? random.pick(this.#libraries) : undefined;
     const client = new CommandClient(this.#sim, bucket, commands.hasDefaultRetries, library);
+    const generatorOf = (keys: KeyGroup): CommandGenerator => {
+      const generator = new CommandGenerator(random, keys, () => this.#clockMs);
+      if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+      return generator;
+    };
     const drawGenerator = (): GroupGenerator => {
       if (shape === "overwrites") return new OverwriteGenerator(random, number, bucket);
-      const keys = drawGroup(random, {
+      const options = {
         number,
         bucket,
         shape,
         hasTtls: random.chance(commands.expiryRate),
         hasDocuments: this.#options.hasDocuments === true,
         hasQueue: workers?.needsQueue === true,
-      });
-      const generator = new CommandGenerator(random, keys, () => this.#clockMs);
-      if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
-      return generator;
+      };
+      if (shape !== "spread") return generatorOf(drawGroup(random, options));
+      const groups = drawSpreadGroups(random, options);
+      return new SpreadGenerator(random, new Map(groups.map((each) => [each, generatorOf(each)])));
     };
     const hasRuns = bucket === "linearizable" && shape !== "overwrites";
     const hasFollowers =

@@ -3,6 +3,9 @@
  * and in which the model of `single-server.ts` gives the same replies. It is a depth-first search
  * that remembers the states that have failed. A search that reaches its step limit is a violation.
  *
+ * Tokens are compared only between keys with the same hash tag or first part, because each scope
+ * of a batch has a token of its own.
+ *
  * A command with an unknown outcome may take effect at any time after it was sent, or never.
  */
 import {
@@ -16,6 +19,7 @@ import {
   QUEUE,
   type Reply,
   stepsOf,
+  tagOf,
   usesKey,
   writtenKeysOf,
 } from "#src/sim/cluster/commands.ts";
@@ -67,10 +71,11 @@ export class SerialOrder {
     if (first?.reply === undefined) return true;
     const state = `${left.map(({ endedAt }) => endedAt).join()} ${server.fingerprint}`;
     if (this.#failed.has(state) || ++this.#steps > STEPS_MAX) return false;
-    const tokenMin = Math.min(...left.map(({ token = Infinity }) => token));
-    const ready = left.filter(({ sentAt, token = 0, earlier }) => {
-      const isNext = !earlier.some((each) => left.includes(each));
-      return isNext && sentAt <= first.endedAt && token <= tokenMin;
+    const ready = left.filter(({ sentAt, tokens, earlier }) => {
+      if (sentAt > first.endedAt || earlier.some((each) => left.includes(each))) return false;
+      return [...tokens].every(([tag, token]) => {
+        return left.every((other) => token <= (other.tokens.get(tag) ?? Infinity));
+      });
     });
     const required = left.filter(({ reply }) => reply !== undefined).length;
     if (required < (this.#furthest?.left ?? Infinity)) {
@@ -150,9 +155,16 @@ function explains(
     return reply === undefined || steps.every(([, own], at) => matches(own, predictions[at]));
   }
   // The first command that fails ends a batch or a preview, which then has no effect.
-  const error = predictions.find((each) => each?.error !== undefined)?.error;
-  if (reply?.error !== undefined) return reply.error === error || predictions.includes(undefined);
-  if (error !== undefined || reply === undefined) return error === undefined;
+  // The parts of a batch in several scopes run in any order.
+  const errors = new Map<string, string>();
+  for (const [at, each] of predictions.entries()) {
+    const part = tagOf(steps[at]![0].key);
+    if (each?.error !== undefined && !errors.has(part)) errors.set(part, each.error);
+  }
+  if (reply?.error !== undefined) {
+    return [...errors.values()].includes(reply.error) || predictions.includes(undefined);
+  }
+  if (errors.size > 0 || reply === undefined) return errors.size === 0;
   if (command.kind === "preview") return matches(reply, predictions.at(-1));
   return predictions.every((each, at) => {
     const existed = steps[at]![0].kind === "delete" && each?.existed === true;

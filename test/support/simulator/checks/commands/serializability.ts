@@ -6,11 +6,14 @@
  * other request can see the earlier put in either case, and guarantees.md says: "Each request,
  * including a transaction or script, appears to take effect at one instant".
  *
+ * A batch may cover several slots, groups and buckets. It is one command of that order, so the check
+ * finds half of a transaction, write skew, a stale read of one part, and a part that acts twice.
+ *
  * A key may vanish once some clock has reached its expiry, or once it is evicted. It must not
  * return afterwards. Applies always.
  */
 import type { CheckerFactory } from "#src/sim/cluster/checker.ts";
-import { type CommandEntry, writesOf } from "#src/sim/cluster/commands.ts";
+import { type CommandEntry, tagOf, writesOf } from "#src/sim/cluster/commands.ts";
 import { CommandChecker } from "./command-checker.ts";
 import { describeEntry, periodOf, SerialOrder } from "./serial-order.ts";
 
@@ -43,7 +46,7 @@ function repeatedToken(group: readonly CommandEntry[]): string | undefined {
     for (const { kind, key } of writes) {
       const last = writes.findLast((each) => each.key === key)!;
       if (kind !== "put" || last.kind === "delete") continue;
-      const name = `${key} ${entry.token}`;
+      const name = `${key} ${entry.tokens.get(tagOf(key))}`;
       const other = writers.get(name) ?? entry;
       if (other.call !== entry.call) {
         return `${describeEntry(other)} and ${describeEntry(entry)} have the same fencing token`;

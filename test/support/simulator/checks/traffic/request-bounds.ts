@@ -5,6 +5,9 @@
  *     open        at most three times as many, including completed ones that await late replicas
  *                and, in a run with transactions, one read for each request in flight
  *
+ * The steps of transactions across partitions pass these limits, because the requests that fill a
+ * node may be waiting for them (rule X12). They are bounded by the transactions that all nodes admit.
+ *
  * An unbounded queue eventually fails. The check runs whenever a node sends a read, write or
  * forwarded request, because the counts have just increased at that point.
  *
@@ -15,6 +18,8 @@ import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 
 const OPEN_FACTOR = 3;
+/** A batch of a run has at most three participants, each of which may be finished twice at once. */
+const STEPS_PER_REQUEST = 6;
 /** Limits the output, because a node over its limit repeats the same violation. */
 const VIOLATIONS_MAX = 10;
 
@@ -49,7 +54,10 @@ class RequestBoundsChecker extends BaseChecker {
     const inFlight = this.run.requestsInFlight(node);
     const open = this.run.openRequests(node);
     const reads = this.#hasTransactions ? inFlight : 0;
-    if (inFlight <= inFlightMax && open - reads <= OPEN_FACTOR * inFlightMax) return;
+    const excess = Math.max(inFlight - inFlightMax, open - reads - OPEN_FACTOR * inFlightMax);
+    if (excess <= 0) return;
+    const stepsMax = STEPS_PER_REQUEST * inFlightMax * this.run.nodes.length;
+    if (excess <= Math.min(this.run.openSteps(node), stepsMax)) return;
     if (this.violations.length >= VIOLATIONS_MAX) return;
     this.violations.push(
       `${node} has ${inFlight} requests in flight and ${open} open, but the limits are ` +
