@@ -109,6 +109,10 @@ class ScriptedRun implements RunView {
     return true;
   }
 
+  openSteps(): number {
+    return 0;
+  }
+
   openRequests(node: NodeId): number {
     return this.open.get(node) ?? 0;
   }

@@ -32,6 +32,7 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "feed-ignores-copysets": 6,
   "feed-skips-any-members": 14,
   "feed-trusts-old-entries": 3,
+  "get-ignores-holds": 6,
   "journal-splits-buckets": 3,
   "last-copy-replaced": 2,
   "lease-before-durable": 4,

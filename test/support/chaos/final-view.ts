@@ -68,6 +68,11 @@ export class FinalView implements RunView {
     return this.#openRequests.get(node) ?? 0;
   }
 
+  /** A step that is open at the end counts as a leaked request. */
+  openSteps(): number {
+    return 0;
+  }
+
   /** No client is waiting at the end. `openRequests` reports leaked requests. */
   requestsInFlight(): number {
     return 0;

@@ -10,6 +10,7 @@ import { BLOCKING_BUGS } from "./blocking-bugs.ts";
 import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
+import { CROSS_PARTITION_HISTORY_BUGS } from "./cross-partition-history-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { BATCH_ACK_BUGS } from "./batch-ack-bugs.ts";
 import { DELETE_BUGS } from "./delete-bugs.ts";
@@ -54,6 +55,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...COLLECTION_BUGS,
   ...BLOCKING_BUGS,
   ...TRANSACTION_BUGS,
+  ...CROSS_PARTITION_HISTORY_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...DELETE_BUGS,

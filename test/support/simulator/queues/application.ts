@@ -20,7 +20,7 @@ import {
   occurrenceName,
   type QueueHistory,
 } from "./history.ts";
-import { DATA, GROUP, QUEUE, SCHEDULE } from "./options.ts";
+import { DATA, GROUP, QUEUE, SCHEDULE, TOTAL } from "./options.ts";
 import { ProcessBackend } from "./process-backend.ts";
 
 export type JobKey = string | readonly [tenant: string, number];
@@ -96,7 +96,13 @@ export class Application {
   }
 
   get data(): LinearizableBucket<string | number> {
-    return this.#place.bucket<string | number>(DATA);
+    const { isDataApart } = this.#world.history.options;
+    return (isDataApart ? this.db : this.#place).bucket<string | number>(DATA);
+  }
+
+  /** Returns the key of a list or counter of the tenant. */
+  keyOf(tenant: string, name: string): readonly [string, string] {
+    return [this.#world.history.options.isDataApart ? `${name} of ${tenant}` : tenant, name];
   }
 
   get #place() {
@@ -125,7 +131,7 @@ export class Application {
     await this.#perform(kind, `${name} ${JSON.stringify(time)}`, entry, () => {
       if (transaction === undefined) return this.queue.enqueue(key, name, time);
       return this.db.transaction(async (tx) => {
-        tx.in(this.data).valueList([entry.tenant, "enqueued"]).push(name);
+        tx.in(this.data).valueList(this.keyOf(entry.tenant, "enqueued")).push(name);
         tx.in(this.queue).enqueue(key, name, time);
         if (transaction === "aborts") throw ABORT;
         return "committed" as const;
@@ -254,8 +260,11 @@ export class Application {
     if (behavior.callsComplete !== true) return this.#endAttempt(attempt, "returned");
     this.#endAttempt(attempt, "completing");
     await job.complete(async (tx) => {
-      tx.in(this.data).counter([tenant, "counter"]).add();
-      tx.in(this.data).valueList([tenant, "completed"]).push(index);
+      tx.in(this.data).counter(this.keyOf(tenant, "counter")).add();
+      tx.in(this.data).valueList(this.keyOf(tenant, "completed")).push(index);
+      if (history.options.isDataApart) {
+        tx.in(this.data).put(TOTAL, Number((await tx.in(this.data).get(TOTAL)) ?? 0) + 1);
+      }
       this.#world.onCriticalRequest(this);
       await sleep(1, this.process);
     });

@@ -233,6 +233,10 @@ function* exclusiveLeases({ history }: Model): Cases {
 
 /** The writes of `complete` act once for each job, together, and never for a canceled job. */
 function* completions({ history, jobs }: Model): Cases {
+  if (history.options.isDataApart) {
+    const { length } = [...history.data.values()].flatMap(({ completed }) => completed);
+    yield history.total === length || `${length} completions have a total of ${history.total}`;
+  }
   for (const [tenant, { completed, counter }] of history.data) {
     yield (
       counter === completed.length ||

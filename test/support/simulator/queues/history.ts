@@ -67,6 +67,8 @@ export class QueueHistory {
   scheduled: { readonly from: number; readonly to: number } = { from: 0, to: 0 };
   readonly deadLetters: DeadLetter[] = [];
   readonly data: Map<string, TenantData> = new Map();
+  /** The value of the key `TOTAL`. */
+  total = 0;
   idleQueries = 0;
   /** The keys of the queue's bucket, after all jobs have ended and dead letters were discarded. */
   readonly remainingKeys: string[] = [];

@@ -7,6 +7,8 @@ import { type NemesisOptions, NO_FAULTS } from "../runner/nemesis.ts";
 export const QUEUE = "jobs";
 /** The bucket that transactions write together with the queue. */
 export const DATA = "data";
+/** If the data is apart, every completion reads and increments this key, so they all contend. */
+export const TOTAL = "total";
 export const GROUP = "main";
 export const SCHEDULE = { name: "tick", cron: "*/2 * * * * *", intervalMs: 2_000 };
 
@@ -19,6 +21,8 @@ export interface QueueRunOptions {
   readonly processFaults: readonly ProcessFault[];
   readonly faultsMs: number;
   readonly isGrouped: boolean;
+  /** Whether the data is in other slots than the jobs, and in no group with them. */
+  readonly isDataApart: boolean;
   readonly isOrdered: boolean;
   readonly hasSchedule: boolean;
   readonly producers: number;
@@ -40,6 +44,7 @@ export function drawQueueRun(seed: number): QueueRunOptions {
   const kind = random.pick(["none", "short", "short", "short", "long", "long"] as const);
   const nemesis = kind === "none" ? NO_FAULTS : drawNemesis(random.fork("nemesis"), kind);
   const changes = kind === "long" || nemesis.changes !== undefined;
+  const isDataApart = random.fork("data").chance(0.5);
   const placed = isGrouped ? { group: GROUP } : {};
   return {
     simulation: {
@@ -50,7 +55,7 @@ export function drawQueueRun(seed: number): QueueRunOptions {
       declaresClientBuckets: false,
       buckets: {
         [QUEUE]: { ...placed, indexes: QUEUE_INDEXES },
-        ...(isGrouped && { [DATA]: placed }),
+        ...(isGrouped && !isDataApart && { [DATA]: placed }),
       },
       network: { delayMsMean: random.pick([0.2, 2]), inOrder: true },
       // The transport closes a connection to a peer that has been silent for this long.
@@ -61,6 +66,7 @@ export function drawQueueRun(seed: number): QueueRunOptions {
     processFaults: PROCESS_FAULTS.filter(() => random.chance(0.6)),
     faultsMs: kind === "long" ? 40_000 : random.pick([8_000, 20_000]),
     isGrouped,
+    isDataApart,
     isOrdered: random.chance(0.5),
     hasSchedule: random.chance(0.4),
     producers: random.between(2, 3),

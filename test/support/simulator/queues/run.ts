@@ -19,7 +19,7 @@ import { Application, type JobKey, type NewJob, type World } from "./application
 import { BulkService } from "./bulk-service.ts";
 import { checkQueueHistory, RECOVERY_MS } from "./checks.ts";
 import { type Enqueue, occurrenceName, QueueHistory } from "./history.ts";
-import { QUEUE, type QueueRunOptions, SCHEDULE } from "./options.ts";
+import { QUEUE, type QueueRunOptions, SCHEDULE, TOTAL } from "./options.ts";
 
 // The virtual time would pass while the queue loads these modules on first use.
 await import("#src/client/api/queues/queue-client.ts");
@@ -383,12 +383,14 @@ class QueueRun implements World {
       this.note("dead-letter", name);
       await queue.cancel(key);
     }
+    history.total = Number((await data.get(TOTAL)) ?? 0);
     const tenants = this.#keys.flatMap((key) => (typeof key === "string" ? [] : key[0]));
     for (const tenant of new Set([SCHEDULE.name, ...tenants])) {
+      const keyOf = (name: string) => this.#reader.keyOf(tenant, name);
       history.data.set(tenant, {
-        enqueued: (await data.valueList([tenant, "enqueued"]).values()) as string[],
-        completed: (await data.valueList([tenant, "completed"]).values()) as number[],
-        counter: await data.counter([tenant, "counter"]).value(),
+        enqueued: (await data.valueList(keyOf("enqueued")).values()) as string[],
+        completed: (await data.valueList(keyOf("completed")).values()) as number[],
+        counter: await data.counter(keyOf("counter")).value(),
       });
     }
   }

@@ -4,8 +4,8 @@ import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts"
 import { SECOND_BUCKET, THIRD_BUCKET } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { CommandOptions } from "./workload-options.ts";
-import { WINDOW_FAULTS } from "./narrow-windows.ts";
-import { NO_FAULTS, OUTAGE_KINDS } from "./nemesis.ts";
+import { COMMIT_FAULTS, WINDOW_FAULTS } from "./narrow-windows.ts";
+import { NO_FAULTS, OUTAGE_KINDS, withRarerFaults } from "./nemesis.ts";
 import { minWriteQuorum, type RunOptions, withDefaultSettings, withModel } from "./swarm.ts";
 
 const COMMANDS: CommandOptions = {
@@ -122,12 +122,42 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
 export function withNarrowWindows(drawn: RunOptions): RunOptions {
   const random = new Random(drawn.simulation.seed).fork("windows");
   if (random.chance(0.25)) return drawn;
+  if (random.fork("commits").chance(0.4)) return withCommitFaults(drawn);
   const windows = {
     intervalMsMean: random.pick([200, 1_000]),
     durationMsMax: random.pick([50, 500, 2_000]),
     kinds: random.chance(0.5) ? WINDOW_FAULTS : [random.pick(WINDOW_FAULTS)],
   };
   return { ...drawn, nemesis: { ...drawn.nemesis, windows } };
+}
+
+/**
+ * A transaction across partitions needs several logs in a row, so few of them commit under the
+ * drawn faults. This makes those milder, and strikes in the middle of such transactions instead.
+ */
+function withCommitFaults(drawn: RunOptions): RunOptions {
+  const { nemesis, simulation, ...run } = withCommands(drawn, { thinkMsMean: 150 });
+  const windows = { intervalMsMean: 700, durationMsMax: 500, kinds: COMMIT_FAULTS };
+  return {
+    ...run,
+    hitsMin: 0,
+    simulation: withMildDelays(simulation),
+    nemesis: { ...withRarerFaults(nemesis, 4), changes: nemesis.changes, windows },
+  };
+}
+
+/** Limits the delays of messages and disks, and the loss of messages. */
+function withMildDelays(simulation: RunOptions["simulation"]): RunOptions["simulation"] {
+  const { network, disk } = simulation;
+  return {
+    ...simulation,
+    network: {
+      ...network,
+      delayMsMean: Math.min(network?.delayMsMean ?? 0, DELAY_MS_MEAN_MAX),
+      lossRate: (network?.lossRate ?? 0) / 10,
+    },
+    disk: { ...disk, syncMsMean: Math.min(disk?.syncMsMean ?? 0, DELAY_MS_MEAN_MAX) },
+  };
 }
 
 /**
@@ -181,23 +211,17 @@ export function withOutages(drawn: RunOptions): RunOptions {
   const buckets = ["default", "strict"] as const;
   const base = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, buckets } });
   const run = withCommands(base, { teams: [1, 1, 1, 1, 2], thinkMsMean: 300, commandsMax: 700 });
-  const { config, network, disk } = run.simulation;
+  const { config } = run.simulation;
   return {
     ...run,
     simulation: {
-      ...run.simulation,
+      ...withMildDelays(run.simulation),
       config: {
         ...config,
         requestTimeoutMs: random.pick([250, 1_000]),
         inFlightMax: 4_096,
         hintDeliveryDelayMs: random.pick([1_000, 10_000, 30_000]),
       },
-      network: {
-        ...network,
-        delayMsMean: Math.min(network?.delayMsMean ?? 0, DELAY_MS_MEAN_MAX),
-        lossRate: (network?.lossRate ?? 0) / 10,
-      },
-      disk: { ...disk, syncMsMean: Math.min(disk?.syncMsMean ?? 0, DELAY_MS_MEAN_MAX) },
       wall: { offsetMsMax: random.pick([0, 50]), driftPpmMax: 0 },
     },
     nemesis: {

@@ -2,7 +2,7 @@
  * Adds bucket moves to a run, for `npm run sim -- --moves`. The buckets of the workload become
  * sharded and put in a group again and again.
  */
-import { PLANS } from "./nemesis.ts";
+import { withRarerFaults } from "./nemesis.ts";
 import { type RunOptions, withModel } from "./swarm.ts";
 
 /** A move needs all members for a while, so most runs have fewer faults. */
@@ -12,10 +12,6 @@ const FAULT_INTERVAL_FACTORS = [1, 4, 4, 12];
 export function withMoves(drawn: RunOptions): RunOptions {
   const { nemesis, ...run } = withModel(drawn);
   const factor = FAULT_INTERVAL_FACTORS[run.simulation.seed % FAULT_INTERVAL_FACTORS.length]!;
-  const rarer = PLANS.map((name) => {
-    const plan = nemesis[name];
-    return [name, plan && { ...plan, intervalMsMean: factor * plan.intervalMsMean }] as const;
-  });
   const moves = { intervalMsMean: 500, durationMsMax: 0, buckets: run.workload.buckets };
-  return { ...run, hitsMin: 0, nemesis: { ...nemesis, ...Object.fromEntries(rarer), moves } };
+  return { ...run, hitsMin: 0, nemesis: { ...withRarerFaults(nemesis, factor), moves } };
 }

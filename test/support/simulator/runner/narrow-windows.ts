@@ -19,16 +19,11 @@ import { isReserved } from "#src/core/model/buckets/catalogue.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
-export const WINDOW_FAULTS = [
-  "crash-before-sync",
-  "vote-held",
-  "entry-preempted",
-  "cut-in-move",
-  "crash-in-commit",
-  "preempted-in-commit",
-] as const;
+const LOG_FAULTS = ["crash-before-sync", "vote-held", "entry-preempted", "cut-in-move"] as const;
+export const COMMIT_FAULTS = ["crash-in-commit", "preempted-in-commit"] as const;
+export const WINDOW_FAULTS: readonly WindowFault[] = [...LOG_FAULTS, ...COMMIT_FAULTS];
 
-export type WindowFault = (typeof WINDOW_FAULTS)[number];
+export type WindowFault = (typeof LOG_FAULTS | typeof COMMIT_FAULTS)[number];
 
 interface ArmedFault {
   readonly random: Random;

@@ -606,3 +606,12 @@ export class Nemesis {
     node.jumpClock(random.between(-jumpMsMax, jumpMsMax));
   }
 }
+
+/** Multiplies the intervals of all faults. */
+export function withRarerFaults(options: NemesisOptions, factor: number): NemesisOptions {
+  const rarer = PLANS.map((name) => {
+    const plan = options[name];
+    return [name, plan && { ...plan, intervalMsMean: factor * plan.intervalMsMean }] as const;
+  });
+  return { ...options, ...Object.fromEntries(rarer) };
+}

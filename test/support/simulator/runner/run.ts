@@ -22,6 +22,7 @@
 import { QueueWorkers } from "./queue-workers.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "#src/core/base/random.ts";
+import { isReserved } from "#src/core/model/buckets/catalogue.ts";
 import { headerKeyOf, type Key } from "#src/core/model/keys/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "#src/sim/cluster/checker.ts";
@@ -593,7 +594,10 @@ class Run {
     const divergent = sim.keys.filter((key) => !sim.isConverged(key));
     // A hint waits for a read if its target has a damaged chunk that no other replica stores.
     const keys = [...divergent, ...sim.hints.map(({ key }) => key), ...findUnsettled(sim).keys()];
-    const own = keys.filter((key) => isCommandKey(key) || this.#isLinearizableRun);
+    // No client may read the rows of transactions, so those must converge without help.
+    const own = keys.filter(
+      (key) => isCommandKey(key) || (this.#isLinearizableRun && !isReserved(key)),
+    );
     const body = callOf(SUMMARY, undefined);
     const headers = [...new Set(own.map(headerKeyOf))];
     // With a low in-flight limit, only the first reads of a round are admitted.

@@ -6,7 +6,7 @@
  * other request can see the earlier put in either case, and guarantees.md says: "Each request,
  * including a transaction or script, appears to take effect at one instant".
  *
- * A batch may cover several slots, groups and buckets. It is one command of that order, so the check
+ * A batch may cover several slots, groups and buckets. It is one command of that order, so this
  * finds half of a transaction, write skew, a stale read of one part, and a part that acts twice.
  *
  * A key may vanish once some clock has reached its expiry, or once it is evicted. It must not

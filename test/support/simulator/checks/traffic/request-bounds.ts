@@ -6,7 +6,7 @@
  *                and, in a run with transactions, one read for each request in flight
  *
  * The steps of transactions across partitions pass these limits, because the requests that fill a
- * node may be waiting for them (rule X12). They are bounded by the transactions that all nodes admit.
+ * node may be waiting for them (rule X12). The limits of all nodes together bound them.
  *
  * An unbounded queue eventually fails. The check runs whenever a node sends a read, write or
  * forwarded request, because the counts have just increased at that point.
