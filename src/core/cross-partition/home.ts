@@ -211,7 +211,7 @@ export class HomePlan implements Plan {
     write.proceed(now);
   }
 
-  /** Step 3: Plans the home's part and the decision. An attempt that only reads needs neither. */
+  /** Step 3: Plans the home's part and the decision, which most attempts without writes omit. */
   #decide(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     const { env, admitted } = write;
     const { whole, own, others } = this.#batch;
@@ -227,7 +227,10 @@ export class HomePlan implements Plan {
     const receipt = emptyReceipt(env, admitted);
     this.#addResults(own, resultOf(part.result, receipt));
     const result = encodeAtomicResults(whole.items.map((item) => this.#results.get(item)!));
-    if (!this.#hasIntents && part.changes.length === 0) return resultOf(result, receipt);
+    // Rule X1: An attempt that has seen pending changes takes effect only after those. Its decision
+    // keeps the participants held until then.
+    const needsDecision = this.#hasIntents || part.changes.length > 0 || write.keys.hasPending;
+    if (!needsDecision) return resultOf(result, receipt);
     const decision = putOf(write, decisionKey, encodeDecision({ attempt, scopes: this.#scopes }));
     if ("kind" in decision) return decision;
     const mayUseReserve = part.changes.every(isDelete);

@@ -1,0 +1,33 @@
+/** An attempt without writes has no decision, so its holds must last until it has taken effect. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  absent,
+  put,
+  remove,
+  transactionCluster,
+} from "../../support/scenarios/transaction-cluster.ts";
+
+test("rule X1: an attempt without writes stays held until what its home has read is chosen", () => {
+  const { low, high, commit, checkOf, holdLog, holdsOf, stored, sendTo, resultOf, settle } =
+    transactionCluster();
+  assert.equal(commit([put(low.key, "1"), put(high.key, "1")]).result, "result");
+  const checks = [checkOf(low.key), absent(high.key)];
+  const entries = holdLog(high);
+  const removal = commit([remove(high.key)]);
+  const audit = commit([], { checks });
+  // If this write were acknowledged, a later range would still show the key that the audit has
+  // seen as deleted before the write.
+  const write = sendTo(low.key, "incr");
+  assert.deepEqual([write.result, holdsOf(low).length, stored(high.key)], [undefined, 1, "1"]);
+  entries.release();
+  assert.deepEqual([removal, audit, write].map(resultOf), ["result", "result", 2]);
+  settle();
+});
+
+test("an attempt without writes stores no decision if its home has no pending changes", () => {
+  const { low, high, commit, decisionOf, holdsOf, settle } = transactionCluster();
+  assert.equal(commit([], { checks: [absent(low.key), absent(high.key)] }).result, "result");
+  assert.deepEqual([decisionOf(high), holdsOf(low)], [undefined, []]);
+  settle();
+});
