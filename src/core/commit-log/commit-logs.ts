@@ -47,6 +47,7 @@ import type { Term } from "./term.ts";
 import type { RowDelta } from "../protocol/messages.ts";
 import type { ReplyStore } from "./reply-store.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
+import { INTENT_PREFIX } from "../protocol/transaction-rows.ts";
 import type { RowReader } from "../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
@@ -54,6 +55,7 @@ import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.
 import type { LogEnv, LogHost, LogReset } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
+import { type HeldRows, intentsIn, LoggedIntents } from "./logged-intents.ts";
 import {
   type AcceptorRequest,
   type LogAccept,
@@ -122,6 +124,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   /** At most one for each peer. A `Map` would keep old envelopes from being collected. */
   readonly #outbox: OpenEnvelope[] = [];
   readonly #waiting: WaitingEntries;
+  readonly #intents: LoggedIntents;
   #fullUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CommitLogsDeps) {
@@ -131,6 +134,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     const replies = new ReplySearch({ ...deps, send: (to, message) => this.#send(to, message) });
     const onStored = this.#onLogged.bind(this);
     this.#deps = deps;
+    this.#intents = new LoggedIntents(store, deps.rows, layout);
     this.direct = new DirectCommits({
       layout,
       hasLaterLayout: deps.hasLaterLayout,
@@ -258,15 +262,22 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     return now < Math.max(this.#fullUntil, this.#leaders.get(partition)?.quorumFullUntil ?? 0);
   }
 
-  /** Whether this node's log has a delta of the row. */
+  /** Whether this node's log has a delta of the row, or lists an intent that may have one. */
   holds(partition: number, key: Key): boolean {
+    if (!this.#unsettled.has(partition)) return false;
     // Rule L35: A later leader merges the delta again, and only the tombstone can then absorb it.
-    return this.#unsettled.has(partition) && this.#env.acceptor.holds(partition, key);
+    if (this.#env.acceptor.holds(partition, key)) return true;
+    // Rule X11: The delta rests on the present row, and may extend its TTL.
+    return this.#intents.mayWrite(partition, key);
   }
 
-  /** Whether any log of this node has a delta of the bucket. */
+  /** Whether any log of this node has a delta of the bucket, or lists an intent with one. */
   holdsBucket(bucket: string): boolean {
-    return [...this.#unsettled].some((partition) => this.#hasRowsOf(partition, bucket));
+    return [...this.#unsettled].some((partition) => {
+      // Rule X11: After a bucket move, the finish would write rows that no request reads.
+      if (this.#intents.holdsOf(partition, bucket).length > 0) return true;
+      return this.#hasRowsOf(partition, bucket);
+    });
   }
 
   #hasRowsOf(partition: number, bucket: string): boolean {
@@ -299,8 +310,27 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     return [...this.#unsettled].flatMap((partition) => {
       const { tail, isMerged } = this.#env.store.log(partition);
       const rows = tail === undefined || isMerged ? [] : tail.entry.rows;
-      return rows.filter(({ key }) => bucketOf(key) === bucket);
+      // Rule X11: The transaction of an intent may be acknowledged.
+      const intended = this.#intents.deltasOf(partition, bucket);
+      return [...rows, ...intended].filter(({ key }) => bucketOf(key) === bucket);
     });
+  }
+
+  /** Whether the rows and `unmergedRows` may lack an intent for which this node has voted. */
+  lacksIntent(now: Instant, partition: number, bucket: string): boolean {
+    // Rule X11: This node may have accepted the prepare, and have skipped the entry after it.
+    if (this.#unsettled.has(partition) && this.#intents.lacksDeltas(partition, bucket)) return true;
+    return this.skippedBuckets(now, partition).includes(bucket);
+  }
+
+  /** Returns the buckets for which this node must not count, as it may have missed a finish. */
+  skippedBuckets(now: Instant, partition: number): readonly string[] {
+    return this.hasLogs ? this.#env.store.log(partition).skippedBuckets(now) : [];
+  }
+
+  /** See `LoggedIntents.watch`. A scan must not read the rows that the function returns. */
+  watchHolds(isWanted: (bucket: string) => boolean): () => readonly HeldRows[] {
+    return this.#intents.watch(this.#unsettled, isWanted);
   }
 
   /**
@@ -423,7 +453,14 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     // Rule X12: A hold whose leader is gone needs a new term, even if no request arrives.
     if (rows.length === 0 && isSettled(this.#env.store.log(partition).tail!)) return;
     // Rule L35: A collection that is under way may have asked `holds` before this entry arrived.
-    for (const { key } of rows) this.#deps.onLogged(partition, key);
+    for (const { key, delta } of rows) {
+      this.#deps.onLogged(partition, key);
+      if (!isReserved(key) || !key.startsWith(INTENT_PREFIX)) continue;
+      // Rule X11: The same holds for the keys of an intent.
+      for (const row of intentsIn(delta).flatMap((intent) => intent.rows)) {
+        this.#deps.onLogged(partition, row.key);
+      }
+    }
     this.#unsettled.add(partition);
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + ABANDONED_MS.check);
   }

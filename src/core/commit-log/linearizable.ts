@@ -23,6 +23,7 @@ import { assert } from "../base/assert.ts";
 import { bitCount } from "../base/bit-count.ts";
 import type { Instant } from "../base/instant.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import type { Catalogue } from "../model/buckets/catalogue.ts";
 import type { Key } from "../model/keys/key.ts";
 import { entryBytesMax } from "../plans/draft.ts";
 import type { HeldScope } from "../plans/held-scopes.ts";
@@ -68,6 +69,8 @@ const NO_KEYS: readonly Key[] = [];
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   declare readonly env: LinearizableEnv;
   readonly plan: Plan;
+  /** The catalogue under which the plan was made. */
+  readonly #catalogue: Catalogue;
   /** It is set once this node leads. */
   #term: Term | undefined = undefined;
   #keys: PreparedKeys | undefined = undefined;
@@ -103,6 +106,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   ) {
     super(env, admitted);
     this.plan = plan;
+    this.#catalogue = env.layout().catalogue;
     this.#later = later;
   }
 
@@ -187,6 +191,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (term.isOver) return this.#startOver(now);
     // Rule L15: A replica that has been disconnected may be back with an empty disk.
     if ((this.#readable & ~term.responders) !== 0) return this.#startOver(now);
+    const { catalogue } = this.env.layout();
+    // Rule X15: The plan would not check that index, and the search for duplicates may be over.
+    if (catalogue !== this.#catalogue && catalogue.addsUniqueIndex(this.#catalogue)) {
+      return this.#startOver(now);
+    }
     const held = term.holds.size > 0 ? this.#holdOf(term) : undefined;
     // Rule X2: The rows may lack a committed transaction, whose deltas rest on them.
     if (held !== undefined) return this.#awaitRelease(now, held);

@@ -27,6 +27,7 @@ import {
   writeBallot,
 } from "../protocol/ballot.ts";
 import { type Completions, NO_TOKEN } from "../protocol/completions.ts";
+import { isSameHold, NO_HOLDS, type ScopeHold } from "../protocol/cross-partition.ts";
 import type { Effects } from "../protocol/effects.ts";
 import {
   DAMAGED,
@@ -43,6 +44,8 @@ const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
 /** The most bytes that an entry's row needs beside the entry. */
 const ENTRY_HEAD_BYTES_MAX = 32;
+/** A reader asks all replicas at once, so their responses are much less than this apart. */
+export const SKIPPED_MS = 5_000;
 
 /** The acceptor state of one partition. */
 export class PartitionLog {
@@ -63,11 +66,39 @@ export class PartitionLog {
   readonly promiseKey: Key;
   /** By the parity of the sequence. */
   readonly entryKeys: readonly Key[];
+  /** See `skippedBuckets`. */
+  #skipped: { readonly buckets: readonly string[]; readonly until: Instant } | undefined;
 
   constructor(partition: number) {
     this.promiseKey = `log/${partition}` as Key;
     this.entryKeys = [0, 1].map((parity) => `log/${partition}-${parity}` as Key);
   }
+
+  /** The holds whose finish is not in the rows. It may be in the last entry. */
+  get unfinished(): readonly ScopeHold[] {
+    if (this.tail === undefined) return NO_HOLDS;
+    const { entry, previous } = this.tail;
+    if (this.isMerged || entry.rows.length === 0) return entry.holds;
+    return [...entry.holds, ...endedIn(previous.holds, entry)];
+  }
+
+  /** Call this before the log skips to a later entry. `previous` is the one before that. */
+  onGap(now: Instant, previous: LogEntry): void {
+    const ended = endedIn(this.unfinished, previous).flatMap(({ buckets }) => buckets);
+    if (ended.length === 0) return;
+    const buckets = [...new Set([...this.skippedBuckets(now), ...ended])];
+    this.#skipped = { buckets, until: now + SKIPPED_MS };
+  }
+
+  /** Returns the buckets of the intents whose finish this log may have skipped a moment ago. */
+  skippedBuckets(now: Instant): readonly string[] {
+    return this.#skipped !== undefined && now < this.#skipped.until ? this.#skipped.buckets : [];
+  }
+}
+
+/** Returns the holds that the entry no longer lists. */
+function endedIn(holds: readonly ScopeHold[], entry: LogEntry): readonly ScopeHold[] {
+  return holds.filter((hold) => !entry.holds.some((each) => isSameHold(each, hold)));
 }
 
 type Done = (now: Instant) => void;

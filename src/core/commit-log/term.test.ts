@@ -3,6 +3,7 @@ import { test } from "node:test";
 import type { Key } from "../model/keys/key.ts";
 import { nodeId } from "../model/node-id.ts";
 import type { CallId } from "../protocol/call-id.ts";
+import { partitionRoot } from "./agreement.ts";
 import { FIRST, FIRST_TOKEN, ScriptedLeader, tailOf } from "./leader.fixture.ts";
 import { positionAt } from "./term.ts";
 
@@ -533,4 +534,14 @@ test("term agreement: a leader without a root has none, and a match outlasts a l
   assert.equal(agreement.isReached(), true);
   node.layout.epoch++;
   assert.equal(agreement.isReached(), true);
+});
+
+test("partition root: rows that are damaged or may be hidden have none", () => {
+  const rootOf = (isDamaged: boolean, mayHide: boolean) => {
+    const tree = () => ({ root: { hi: 1, lo: 2 } });
+    const rows = { tree, hasDamagedRows: () => isDamaged, mayHideRows: () => mayHide };
+    return partitionRoot(rows as never, 0, 1);
+  };
+  assert.deepEqual(rootOf(false, false), { high: 1, low: 3 });
+  assert.deepEqual([rootOf(true, false), rootOf(false, true)], [undefined, undefined]);
 });

@@ -116,7 +116,7 @@ export class FinishPlan implements Plan {
     if (held === undefined || held.hold.buckets.length === 0) return NO_READS;
     const changes = this.#changesOf(write, held);
     const keys = changes === undefined || "kind" in changes ? [] : changes.map(({ key }) => key);
-    // X11: The deltas may keep a key alive, so it must not be removed as expired before them.
+    // Rule X11: The deltas may keep a key alive, so it must not be removed as expired before them.
     const runAtMs = 0;
     return {
       keys: [...new Set([this.#intentKey, ...keys.map(headerKeyOf)])],

@@ -468,6 +468,7 @@ function createIndexes(node: Subsystems): LocalIndexes {
     job: node.background.job("scans"),
     hasLostVotes: (partition, bucket) => {
       const { recovery } = node.logs;
+      if (node.logs.lacksIntent(node.now, partition, bucket)) return true;
       // A damaged row has not taken the entries that the log has chosen since.
       const isDamaged = node.deps.rows.hasDamagedRows(partition, bucket);
       return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));

@@ -45,6 +45,10 @@ export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): Opene
   if (!keys.includes(request.key) || request.context.length > 0) {
     return invalid("the request of an atomic batch must have one of its keys, and no context");
   }
+  // A bucket has moved since the client chose these keys. The transaction goes on without a turn.
+  if (claimed && !isOneScope(env.layout().partitioner, keys)) {
+    return { ...batch, checks: [], items: [], claimed: [] };
+  }
   const problem = checkRanges(env, batch) ?? checkKeys(env, admitted, keys);
   if (problem !== undefined) return problem;
   if (claimed) return { ...batch, items: [], claimed: batch.turn!.turnMs > 0 ? claimed : [] };

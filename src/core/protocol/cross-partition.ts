@@ -45,6 +45,10 @@ export interface ScopeHold extends Attempt {
 
 export const NO_HOLDS: readonly ScopeHold[] = [];
 
+export function isSameHold(one: ScopeHold, other: ScopeHold): boolean {
+  return one.attempt === other.attempt && one.scope === other.scope;
+}
+
 export const SCOPE: WireField<number> = inRange(varint, 0, SCOPE_END - 1);
 const attempt = { attempt: varint, decisionKey: key };
 

@@ -1,4 +1,5 @@
 /** Reads one page of a key listing from the engine. Clients need only `key-listing.ts`. */
+import { isReserved } from "../model/buckets/catalogue.ts";
 import {
   boundAfter,
   bucketOf,
@@ -69,7 +70,12 @@ export function listRows(
   return { rows, next: "" };
 }
 
-/** Returns the selected part of each keyspace, in key order. */
+/** Whether a listing with this prefix can have keys of the bucket. */
+export function selectsBucket(prefix: string, bucket: string): boolean {
+  return prefix.includes("/") ? bucketOf(prefix) === bucket : bucket.startsWith(prefix);
+}
+
+/** Returns the selected part of each keyspace that a client may list, in key order. */
 function boundsOf(
   { prefix, withTuples }: KeySelection,
   stored: ReadonlyMap<string, unknown>,
@@ -78,8 +84,12 @@ function boundsOf(
     const isWanted = (name: string): boolean =>
       kindOf(name) === "tuple" ? withTuples : name !== "" && kindOf(name) === "plain";
     const names = [...stored.keys()].filter((name) => name.startsWith(prefix) && isWanted(name));
-    return names.sort().map(prefixBounds);
+    return names
+      .filter((name) => !isReserved(name))
+      .sort()
+      .map(prefixBounds);
   }
+  if (isReserved(prefix)) return [];
   const bucket = bucketOf(prefix);
   const hasTuples = withTuples && prefix === keyspace(bucket, "plain");
   return (hasTuples ? [keyspace(bucket, "tuple"), prefix] : [prefix]).map(prefixBounds);

@@ -153,7 +153,14 @@ export interface BulkMergeResponse {
 }
 
 /** The index is the wire code. Append only. */
-const BULK_REJECTIONS = ["not-owner", "stale-epoch", "busy", "refilling", "damaged"] as const;
+const BULK_REJECTIONS = [
+  "not-owner",
+  "stale-epoch",
+  "busy",
+  "refilling",
+  "damaged",
+  "unfinished-transaction",
+] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 
 /** The response to a bulk request that the node did not execute. */

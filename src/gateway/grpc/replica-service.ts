@@ -4,7 +4,7 @@
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { DEFAULT_BUCKET, isReserved } from "../../core/model/buckets/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
@@ -35,7 +35,7 @@ export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
       const layout = host.layout();
       const key = toFullKey(bucket || DEFAULT_BUCKET, userKey);
       const partition = layout.partitioner.of(key);
-      const details = toRowDetails(host.row(key));
+      const details = toRowDetails(isReserved(key) ? undefined : host.row(key));
       const isDurable = await new Promise<boolean>((done) => host.awaitDirectCommits(done));
       if (!isDurable) throw rejection("busy");
       return { ...details, partition, replicas: [...layout.owners(partition)] };
@@ -135,7 +135,8 @@ async function* streamRows(
   });
   let next = await blocks.next();
   for (; next.done !== true; next = await blocks.next()) {
-    yield { rows: next.value.map(({ key, record }) => toRawRow(key, record)) };
+    const rows = next.value.filter(({ key }) => !isReserved(key));
+    yield { rows: rows.map(({ key, record }) => toRawRow(key, record)) };
   }
   if (!next.value) throw rejection("damaged");
 }

@@ -21,6 +21,7 @@ import {
   withMaintenance,
   withPause,
 } from "../../core/model/ring/changes/change-steps.ts";
+import { bucketOf, keyspace } from "../../core/model/keys/key.ts";
 import { hasTargetOf, stepTowards } from "../../core/model/ring/placement/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -30,12 +31,18 @@ import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/repair/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import type { AdminHandlers, AdminParams, AdminResult } from "../../net/admin-methods.ts";
+import type {
+  AdminHandlers,
+  AdminParams,
+  AdminResult,
+  KeyCounts,
+} from "../../net/admin-methods.ts";
 import { EVENTS_MAX, PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import type { Host } from "../runtime/host.ts";
 import { reportSizes } from "../runtime/node-status.ts";
 import { withAudit } from "./audited-handlers.ts";
+import { awaitFinishes } from "./held-rows.ts";
 
 /**
  * Limits the retries of a pause, resume, revert or change of bucket settings. Every step of a
@@ -92,7 +99,7 @@ function createHandlers(host: Host): AdminHandlers {
     },
     "keys.count": async ({ keyspaces, partitions }) => {
       if (!hasAllRows(host, partitions)) return { counts: null };
-      const counts = await host.keySurveys.count(keyspaces, partitions);
+      const counts = await countKeys(host, keyspaces, partitions);
       const isDurable = await new Promise<boolean>((done) => host.awaitDirectCommits(done));
       return { counts: isDurable ? counts : null };
     },
@@ -200,6 +207,24 @@ function reportWork(host: Host): AdminResult<"work.status"> {
     verified: host.node.verifiedPartitions(performance.now()),
     ...reportSizes(host),
   };
+}
+
+/** The count of a bucket is an estimate while a transaction that writes it does not finish. */
+async function countKeys(
+  host: Host,
+  keyspaces: readonly string[] | undefined,
+  partitions: readonly number[],
+): Promise<readonly KeyCounts[]> {
+  const wanted = keyspaces?.map(bucketOf);
+  const watched = host.subsystems.logs.watchHolds((bucket) => wanted?.includes(bucket) ?? true);
+  const held = await awaitFinishes(() => {
+    return watched().filter(({ partition }) => partitions.includes(partition));
+  });
+  const unknown = [...new Set(held.map(({ bucket }) => keyspace(bucket, "plain")))].map((name) => {
+    return { keyspace: name, keys: 0, isExact: false, expiring: 0, ttlMs: 0 };
+  });
+  const counts = await host.keySurveys.count(keyspaces, partitions);
+  return [...counts, ...unknown].slice(0, RESULT_ITEMS_MAX);
 }
 
 function hasAllRows(host: Host, partitions: readonly number[]): boolean {

@@ -14,6 +14,9 @@
  * log, so a read starts only once the log's last entry has reached the rows. A direct commit is in
  * the rows before it is durable, so a response that may show one waits for the disk.
  *
+ * A listing also waits for the transactions across partitions that write its bucket, and is refused
+ * if one does not finish. A backup does not wait for them, because a restore applies their intents.
+ *
  * Only a Dynamo bucket accepts records to merge, because a linearizable one is written through its
  * log. A record enters the node as a peer's write, from a sender id that no node can have. The
  * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
@@ -27,11 +30,12 @@ import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { MERGE_WAIT_MS_MAX } from "../../core/commit-log/commit-logs.ts";
+import type { HeldRows } from "../../core/commit-log/logged-intents.ts";
 import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { onlyValueOf } from "../../core/model/causality/simple-overwrite.ts";
 import { OLDEST_STAMP } from "../../core/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
-import type { Catalogue } from "../../core/model/buckets/catalogue.ts";
+import { type Catalogue, isReserved } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
@@ -43,7 +47,7 @@ import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import { DAMAGED, SMALL_ROW_BYTES } from "../../core/storage/engine.ts";
 import { parseListingPosition } from "../../core/storage/key-listing.ts";
-import { listRows } from "../../core/storage/list-rows.ts";
+import { listRows, selectsBucket } from "../../core/storage/list-rows.ts";
 import { isSenderMessage, type SenderMessage } from "../../core/stream/messages.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import {
@@ -61,6 +65,7 @@ import { clientFields } from "../../net/auth/access-events.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 import { PubSubBuffer } from "./pubsub-buffer.ts";
+import { awaitFinishes, HOLD_WAIT_MS } from "./held-rows.ts";
 import { JournalService } from "./journal-service.ts";
 import { BackupStreams } from "./backup-streams.ts";
 
@@ -102,7 +107,12 @@ interface QueuedRequest {
   readonly requester: BulkRequester;
   /** The log entry that must reach the rows first. */
   readonly awaited: AwaitedEntry | undefined;
+  /** Returns the rows of a listing that wait for a hold from before its arrival. */
+  readonly held: () => readonly HeldRows[];
+  readonly arrivedAt: number;
 }
+
+type IndexRequest = Extract<BulkRequest, { kind: "index-request" }>;
 
 type ReadResponse = Extract<
   BulkResponse,
@@ -159,13 +169,7 @@ export class BulkDataService {
     if (request.kind !== "pubsub-request" && waitReason !== undefined) {
       return this.#reject(request, requester, "busy");
     }
-    if (request.kind === "index-request") {
-      const result = this.#host.readIndex(request);
-      if (result === undefined) return this.#reject(request, requester, "busy");
-      const wallMs = Math.floor(this.#host.wallMs());
-      const response = { kind: "index-response", id: request.id, wallMs, ...result } as const;
-      return this.#respondToRead(request, requester, request.bucket, response);
-    }
+    if (request.kind === "index-request") return this.#queryIndex(request, requester);
     if (request.kind === "journal-request") {
       return this.#journals.read(request, requester.tokenName ?? requester, (response) =>
         requester.respond(response ?? this.#rejection(request, "busy")),
@@ -196,6 +200,8 @@ export class BulkDataService {
       request,
       requester,
       awaited: this.#entryBefore(request),
+      held: this.#holdsBefore(request),
+      arrivedAt: performance.now(),
     });
     this.#schedule();
   }
@@ -218,6 +224,30 @@ export class BulkDataService {
       index,
       message.kind === "rejected" ? toMergeResult(message.reason) : "held",
     );
+  }
+
+  /**
+   * The statistics of a queue count positions without reading their keys. Those of a sole replica
+   * are exact, unless it still has the positions that an intent replaces.
+   */
+  #queryIndex(request: IndexRequest, requester: BulkRequester): void {
+    const read = (): void => {
+      const result = this.#host.readIndex(request);
+      if (result === undefined) return this.#reject(request, requester, "busy");
+      const wallMs = Math.floor(this.#host.wallMs());
+      const response = { kind: "index-response", id: request.id, wallMs, ...result } as const;
+      this.#respondToRead(request, requester, request.bucket, response);
+    };
+    if (this.#host.layout().ownersEach > 1) return read();
+    const held = this.#host.subsystems.logs.watchHolds((bucket) => bucket === request.bucket);
+    if (held().length === 0) read();
+    else void awaitFinishes(held).then(read);
+  }
+
+  /** A page that continues a partition waits too, because other nodes may have served the last. */
+  #holdsBefore(request: QueuedRequest["request"]): QueuedRequest["held"] {
+    if (request.kind !== "keys-request" || request.isHinted === true) return () => [];
+    return this.#host.subsystems.logs.watchHolds((bucket) => selectsBucket(request.prefix, bucket));
   }
 
   #hasCapacityFor(requester: BulkRequester): boolean {
@@ -248,6 +278,7 @@ export class BulkDataService {
   /** Returns the oldest request that does not wait for a log. */
   #next(now: number): QueuedRequest | undefined {
     for (const queued of this.#queue) {
+      if (awaitsFinish(now, queued)) continue;
       if (queued.awaited === undefined) return queued;
       const { partition, sequence, until } = queued.awaited;
       if (
@@ -282,7 +313,7 @@ export class BulkDataService {
       this.#queue.delete(next);
       const { request, requester } = next;
       if (request.kind === "record-request") this.#readRecord(request, requester);
-      else if (request.kind === "keys-request") this.#list(request, requester);
+      else if (request.kind === "keys-request") this.#list(request, requester, next.held());
       else this.#read(request, requester);
       endedAt = performance.now();
     }
@@ -307,7 +338,7 @@ export class BulkDataService {
   }
 
   /** The page ends before a partition that must be refused or awaited, unless it is the first. */
-  #list(request: BulkKeysRequest, requester: BulkRequester): void {
+  #list(request: BulkKeysRequest, requester: BulkRequester, held: readonly HeldRows[]): void {
     const { id, epoch, isHinted, position } = request;
     const { rows, subsystems } = this.#host;
     const { first } = startOf(request);
@@ -317,12 +348,21 @@ export class BulkDataService {
     const isFenced = !isHinted && this.#host.layout().catalogue.isFenced(bucket);
     if (rows === undefined || isFenced) return this.#reject(request, requester, "busy");
     const [now, wallMs] = [performance.now(), this.#host.wallMs()];
+    const isSelected = (name: string): boolean => selectsBucket(request.prefix, name);
+    // Rule X11: The rows may lack a transaction that has been acknowledged.
+    const isHeld = (partition: number): boolean =>
+      held.some((each) => each.partition === partition) ||
+      subsystems.logs.skippedBuckets(now, partition).some(isSelected);
+    // Rule X14: After "busy", the client would ask only this node again.
+    if (first !== undefined && !isHinted && isHeld(first)) {
+      return this.#reject(request, requester, "unfinished-transaction");
+    }
     const open = (partition: number): number | undefined => {
       if (this.#refusalOf(partition, epoch, isHinted) !== undefined) return undefined;
       if (isHinted) return HINT_PARTITIONS + partition;
       const isMerged =
         partition === first || subsystems.logs.unmergedSequence(now, partition) === 0;
-      return isMerged ? partition : undefined;
+      return isMerged && !isHeld(partition) ? partition : undefined;
     };
     const { partitioner } = this.#host.layout();
     const isMisplaced = partitioner.isMisplaced.bind(partitioner);
@@ -417,7 +457,7 @@ export class BulkDataService {
     }
     // A host that has stopped would report the row as absent.
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
-    const row = this.#host.row(key);
+    const row = isReserved(key) ? undefined : this.#host.row(key);
     const records =
       row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
     const damaged = row === DAMAGED ? [key] : [];
@@ -483,6 +523,11 @@ export class BulkDataService {
   #rejection({ id }: BulkRequest, reason: BulkRejectionReason): BulkResponse {
     return { kind: "bulk-rejected", id, reason, epoch: this.#host.layout().epoch };
   }
+}
+
+function awaitsFinish(now: number, { request, held, arrivedAt }: QueuedRequest): boolean {
+  if (request.kind !== "keys-request" || now >= arrivedAt + HOLD_WAIT_MS) return false;
+  return held().some(({ partition }) => partition === startOf(request).first);
 }
 
 function bytesOf(response: ReadResponse): number {

@@ -10,7 +10,7 @@ import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { CONSUMERS_BUCKET, TRANSACTIONS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 
 /**
  * Returns undefined if the token allows the request. Raw rows bypass quorums and cover all buckets,
@@ -52,6 +52,8 @@ export function checkBulkPermission(
 }
 
 function isOfBackup({ journal, leaseMs, consumer }: JournalQuery): boolean {
+  // An intent has values of any bucket.
+  if (journal === TRANSACTIONS_BUCKET) return true;
   return journal === ALL_BUCKETS || leaseMs > WATCH_LEASE_MS || consumer === BACKUP_CONSUMER;
 }
 

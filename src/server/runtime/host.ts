@@ -365,7 +365,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   stats(): EngineStats {
-    return statsWithoutSystemRows(this.#engine);
+    return statsWithoutSystemRows(this.#engine, this.#layout.partitionCount);
   }
 
   /** The stored rows, for a scan or a backup. Undefined once the node has stopped. */

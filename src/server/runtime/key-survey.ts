@@ -8,6 +8,7 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
+import { isReserved } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
@@ -118,7 +119,7 @@ export class KeySurveys {
     const stored = new Map<string, number[]>();
     for (const partition of new Set(partitions)) {
       for (const name of this.#host.rows?.keyspaces(partition).keys() ?? []) {
-        if (!(wanted?.has(name) ?? hasUserKeys(name))) continue;
+        if (!(wanted?.has(name) ?? hasUserKeys(name)) || isReserved(name)) continue;
         if (!stored.get(name)?.push(partition)) stored.set(name, [partition]);
       }
     }
@@ -246,6 +247,7 @@ class Survey {
     this.epoch = host.layout().epoch;
     for (const partition of ownedPartitions(host.layout(), host.id)) {
       for (const [name, { keys, bytes }] of rows.keyspaces(partition)) {
+        if (isReserved(name)) continue;
         this.#spaces.push({ partition, name, meanBytes: bytes / keys });
         this.#rowsTotal += keys;
         this.tallies.set(tallyName(partition, name), emptyTally({ keys, bytes }));

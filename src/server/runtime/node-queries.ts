@@ -24,7 +24,10 @@ export interface SubsystemQueries extends Pick<Subsystems, "background"> {
   };
   readonly load: Pick<Subsystems["load"], "report">;
   readonly membership: Pick<Subsystems["membership"], "view">;
-  readonly logs: Pick<Subsystems["logs"], "unmergedSequence" | "largeEntryMs"> & {
+  readonly logs: Pick<
+    Subsystems["logs"],
+    "unmergedSequence" | "largeEntryMs" | "watchHolds" | "skippedBuckets"
+  > & {
     readonly recovery: Pick<Subsystems["logs"]["recovery"], "hasAllVotes">;
   };
   readonly sizeLimits: Pick<Subsystems["sizeLimits"], "report">;

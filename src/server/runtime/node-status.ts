@@ -1,6 +1,7 @@
 /** Builds the status document of a node, which `core/node/reports/status.ts` defines. */
 import { formatActorId } from "../../core/model/causality/actor.ts";
 import type { DataSize } from "../../core/model/ring/changes/plan-report.ts";
+import { isReserved } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
 import { allGrouped } from "../../core/model/ring/groups.ts";
 import type { RepairCommand } from "../../core/repair/anti-entropy/admin.ts";
@@ -114,7 +115,7 @@ function sizeOf(host: Host, partitions: readonly number[], bucket?: string): Dat
   const size = { keys: 0, bytes: 0 };
   for (const partition of partitions) {
     for (const [name, { keys, bytes }] of host.rows?.keyspaces(partition) ?? []) {
-      if (bucket !== undefined && bucketOf(name) !== bucket) continue;
+      if (bucket === undefined ? isReserved(name) : bucketOf(name) !== bucket) continue;
       size.keys += keys;
       size.bytes += bytes;
     }

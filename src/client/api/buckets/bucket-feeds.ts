@@ -1,9 +1,14 @@
 /** Opens the change feeds and the named consumers of one bucket. */
 import type { CommandCall } from "../../../core/commands/command.ts";
+import {
+  RESERVED_BUCKET_PROBLEM,
+  TRANSACTIONS_BUCKET,
+} from "../../../core/model/buckets/catalogue.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { RECORD_QUERY } from "../collections/collection-handle.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
 import type { SendQuery } from "../snapshot.ts";
 import { fencingTokenOf } from "../../request/receipt.ts";
 import { checkScanOptions } from "../scan.ts";
@@ -38,6 +43,9 @@ export class BucketFeeds<V> {
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     if (typeof snapshot !== "boolean") throw invalidOption("snapshot", "a boolean", snapshot);
     checkScanOptions({ signal: options.signal });
+    if (this.#access.name === TRANSACTIONS_BUCKET) {
+      throw new GrammeError("INVALID_ARGUMENT", RESERVED_BUCKET_PROBLEM);
+    }
     const journals = this.#access.journals();
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);

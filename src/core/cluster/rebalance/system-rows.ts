@@ -17,7 +17,8 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
-import type { Key } from "../../model/keys/key.ts";
+import { TRANSACTIONS_BUCKET } from "../../model/buckets/catalogue.ts";
+import { type Key, keyspace } from "../../model/keys/key.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
 import {
@@ -44,9 +45,17 @@ export const BARRIER_WRITE: RowWrite = {
 /** The rows that are stamped with the node's actor ID. */
 export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
 
-/** Returns the engine's statistics without system rows, logs, journals and secondary indexes. */
-export function statsWithoutSystemRows(engine: Pick<Engine, "keyspaces" | "stats">): EngineStats {
+/** Leaves out system rows, logs, journals, secondary indexes, intents and decisions. */
+export function statsWithoutSystemRows(
+  engine: Pick<Engine, "keyspaces" | "stats">,
+  partitionCount: number,
+): EngineStats {
   let { keys, bytes } = engine.stats();
+  for (let partition = 0; partition < partitionCount; partition++) {
+    const totals = engine.keyspaces(partition).get(keyspace(TRANSACTIONS_BUCKET, "plain"));
+    keys -= totals?.keys ?? 0;
+    bytes -= totals?.bytes ?? 0;
+  }
   for (const partition of [LAYOUT_PARTITION, LOG_PARTITION, JOURNAL_PARTITION, INDEX_PARTITION]) {
     for (const totals of engine.keyspaces(partition).values()) {
       keys -= totals.keys;

@@ -140,8 +140,8 @@ export const CONSUMERS_BUCKET = "_consumers";
 export const TRANSACTIONS_BUCKET = "_transactions";
 export const RESERVED_BUCKET_PROBLEM = "bucket _transactions is internal; use another name";
 
-/** Whether no client may use the key, because it is in `TRANSACTIONS_BUCKET`. */
-export function isReserved(key: Key): boolean {
+/** Whether no client may use the key or keyspace, because it is in `TRANSACTIONS_BUCKET`. */
+export function isReserved(key: string): boolean {
   return key.charCodeAt(0) === 0x5f && bucketOf(key) === TRANSACTIONS_BUCKET;
 }
 
@@ -307,6 +307,14 @@ export class Catalogue {
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
   uniqueIndexesOf(key: Key): IndexDefinitions | undefined {
     return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));
+  }
+
+  /** Whether this catalogue enforces a unique index that the earlier one does not. */
+  addsUniqueIndex(before: Catalogue): boolean {
+    return [...this.#uniqueIndexes].some(([bucket, indexes]) => {
+      const known = before.#uniqueIndexes.get(bucket) ?? {};
+      return Object.keys(indexes).some((name) => !Object.hasOwn(known, name));
+    });
   }
 
   /** Returns undefined if the bucket is sharded. */
