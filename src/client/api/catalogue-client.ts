@@ -100,6 +100,9 @@ export class CatalogueClient {
     client?: RequestClient,
     onProgress?: (share: number) => void,
   ): Promise<BucketSettings> {
+    const backend = this.#backend;
+    // A declaration must have the epoch at which its caller has looked for an earlier failure.
+    let baseEpoch = backend.layout().epoch;
     const { checkAdminParams } = await import("../../net/admin-methods.ts");
     const checked = checkAdminParams("bucket.change", input);
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
@@ -112,9 +115,11 @@ export class CatalogueClient {
     }
     const planned = catalogue.with(bucket, change);
     if ("problem" in planned) throw invalid(planned.problem);
-    const backend = this.#backend;
-    for (let [baseEpoch, retries] = [0, new CallRetries(backend)]; ;) {
-      baseEpoch = Math.max(baseEpoch, backend.layout().epoch);
+    for (
+      let retries = new CallRetries(backend);
+      ;
+      baseEpoch = Math.max(baseEpoch, backend.layout().epoch)
+    ) {
       const result = await this.#propose({ ...params, baseEpoch }, client);
       if ("epoch" in result) baseEpoch = Math.max(baseEpoch, result.epoch);
       if (!isAgreed(result)) {

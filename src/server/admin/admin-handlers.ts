@@ -370,7 +370,14 @@ async function changeBucket(
   // A node that is cut off would judge the change by settings that the caller knows to be outdated.
   if (baseEpoch !== undefined && (await awaitEpoch(host, baseEpoch)) < baseEpoch) return NO_VOTER;
   let kind: "agreed" | "moving" | "unchanged" | "outdated" = "agreed";
+  let refusedAt = 0;
   const result = await queueChange((layout) => {
+    // A move has found keys since the caller asked, so a further one would only cost two layouts.
+    const { failure, endedAt } = layout.catalogue.placementOf(bucket);
+    const isRefused =
+      ifEmpty && failure?.reason === "has-keys" && !layout.catalogue.satisfies(bucket, change);
+    refusedAt = isRefused && endedAt > (baseEpoch ?? Infinity) ? endedAt : 0;
+    if (refusedAt > 0) return undefined;
     const next = withBucketSettings(layout, bucket, change, ifEmpty);
     // The caller may have finished through another node, and then made a later change.
     const isOvertaken =
@@ -386,7 +393,9 @@ async function changeBucket(
     kind = isMoving ? "moving" : needsVote ? "agreed" : "unchanged";
     return needsVote ? next : undefined;
   });
-  return result.kind === "agreed" ? { ...result, kind } : result;
+  if (result.kind !== "agreed") return result;
+  // The caller learns the reason from `bucket.await`, like those that have waited for that move.
+  return refusedAt > 0 ? { ...result, kind: "moving", epoch: refusedAt - 1 } : { ...result, kind };
 }
 
 /** Waits a bounded time for the end of the move that was in progress at this epoch. */

@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { json, type LinearizableBucket, open, resolver, type Store, text } from "gramme";
 import { connect } from "gramme/client";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
 import { TcpProxy } from "../../support/faults/tcp-proxy.ts";
 import { at, freePorts } from "../../support/ports.ts";
@@ -109,6 +111,20 @@ test("kinds: a repeated declaration makes no layout, whether it was accepted or 
   assert.equal(latestEpoch(), epoch);
   await client.bucket("occupied").delete(["ada", 1]);
   assert.equal(await client.group("again").bucket("occupied").get("k"), undefined);
+});
+
+test("kinds: a late copy of a refused declaration starts no further move", async (t) => {
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close());
+  const db = cluster.stores[0]!;
+  await db.bucket("late").put("k", 1);
+  const baseEpoch = db.layout().epoch;
+  await assert.rejects(db.group("again").bucket("late").get("k"), mismatch(/has keys/));
+  const epoch = Math.max(...cluster.stores.map((store) => store.layout().epoch));
+  await client.admin(nodeId("n1"), "layout.await", { epoch });
+  const late = { bucket: "late", change: { group: "again" }, ifEmpty: true, baseEpoch };
+  const result = await client.admin(nodeId("n1"), "bucket.change", late);
+  assert.deepEqual([result, db.layout().epoch], [{ kind: "moving", epoch: epoch - 1 }, epoch]);
 });
 
 test("kinds: a declaration changes no bucket that has a kind or a group, and not default", async () => {
