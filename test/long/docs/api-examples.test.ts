@@ -52,6 +52,14 @@ test("shopping-cart", async () => {
   ]);
 });
 
+test("bank", async () => {
+  assert.deepEqual(await run("bank"), [
+    "accounts for one address: 1",
+    "transfers of 30 out of 100: 3",
+    "balances: [ 10, 90 ]",
+  ]);
+});
+
 test("leaderboard", async () => {
   assert.deepEqual(await run("leaderboard"), [
     "players: 2001",
