@@ -167,7 +167,11 @@ function describeAction(request: ClientRequest | AtomicItem): string {
   return WRITES.get(request.body.command)?.(request.body.input as never, key) ?? `writes ${key}`;
 }
 
-function describeBatch({ checks, items, preview }: AtomicBatch): string {
+function describeBatch({ checks, items, preview, claim, turn }: AtomicBatch): string {
+  if (claim !== undefined) {
+    const keys = checks.length > 0 ? checks.map(({ key }) => key) : claim;
+    return `${turn!.turnMs > 0 ? "claims" : "ends"} its turn at ${keys.map(nameOf).join(" and ")}`;
+  }
   if (preview !== undefined) return `reads ${nameOf(preview.key)}`;
   const writes = items.map(describeAction).join(" and ");
   if (items.length > 0) return items.length === 1 ? writes : `atomically ${writes}`;
@@ -179,6 +183,8 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
   const batch = request.operation === "batch" ? request.body : undefined;
   if (outcome.kind === "failed") {
     const [first] = (batch && outcome.code === "CONFLICT" && decodeConflict(outcome.context)) || [];
+    // A claim that has its turn gets the current values of all its checks, as a conflict.
+    if (first !== undefined && batch!.claim !== undefined) return "";
     if (first === undefined && outcome.code === "CONFLICT") return ", but must wait for its turn";
     if (first === undefined) return `, but fails with ${outcome.code}`;
     const key = nameOf(batch!.checks[first.index]!.key);

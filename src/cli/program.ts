@@ -58,7 +58,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "atomic-batch",
-      summary: "Write several keys of one partition, all or none",
+      summary: "Write several keys, all or none",
       load: async () => (await import("./kv/atomic-batch.ts")).defineAtomicBatch,
     },
     {

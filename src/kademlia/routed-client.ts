@@ -15,10 +15,13 @@ import { unavailable } from "../core/retry/call-outcome.ts";
 import type { LookupResult } from "../core/kademlia/lookup.ts";
 import type { Contact } from "../core/kademlia/messages.ts";
 import { overlayIdOfPartition } from "../core/kademlia/overlay-id.ts";
+import { batchKeysOf } from "../core/protocol/atomic-batch.ts";
 import type { Outcome } from "../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import { Catalogue } from "../core/model/buckets/catalogue.ts";
 import type { Key } from "../core/model/keys/key.ts";
+import type { Layout } from "../core/model/ring/layout.ts";
+import { isOneScope } from "../core/model/ring/scope.ts";
 import { Partitioner } from "../core/model/ring/slot.ts";
 import type { HandshakeMessage } from "../core/wire/handshake.ts";
 import { clientHandshake } from "../core/wire/handshake.ts";
@@ -62,6 +65,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   /** The Dynamo buckets that the store has used, whose writes must not have call IDs. */
   catalogue: Catalogue = Catalogue.EMPTY;
   catalogueEpoch = 0;
+  placements: RequestBackend["placements"] = undefined;
   readonly #overlay: OverlayHost;
   readonly #routes: Map<number, Route> = new Map();
   readonly #lookups: Map<number, Promise<LookupResult>> = new Map();
@@ -159,8 +163,11 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.#requests.complete(pending, outcome);
   }
 
-  /** This client requests the layout only to find out whether a silent node is alive. */
-  onLayout(): void {}
+  /** A transaction needs to know its scopes, to choose its home and to claim its turns. */
+  onLayout({ epoch, partitioner }: Layout, isProvisional: boolean): void {
+    if (isProvisional || epoch <= (this.placements?.epoch ?? 0)) return;
+    this.placements = { epoch, partitioner };
+  }
 
   onLost(connection: Connection, reason: string): void {
     for (const pending of this.#requests.onLost(connection, reason)) void this.#route(pending);
@@ -258,6 +265,10 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   }
 
   #send(pending: PendingRequest<RouteState>, connection: Connection, now: number): void {
+    const { operation, body } = pending.request;
+    // Only a client with such batches fetches the groups. The nodes send their changes unasked.
+    const isUnknown = operation === "batch" && this.placements === undefined;
+    if (isUnknown && !isOneScope(this.partitioner, batchKeysOf(body))) connection.requestLayout();
     if (this.#requests.send(pending, connection, now)) this.#silence.onSent(now);
   }
 

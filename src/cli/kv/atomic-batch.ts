@@ -1,16 +1,10 @@
-/** `gramme atomic-batch`: writes keys of one partition if all checks hold, all or none. */
+/** `gramme atomic-batch`: writes keys of one or more buckets if all checks hold, all or none. */
 import type { Command } from "commander";
-import {
-  type AtomicBatchCheck,
-  type AtomicBatchItem,
-  checkAtomicBatchSize,
-  readAtomicResults,
-  toAtomicBatch,
-} from "../../client/api/atomic-batch.ts";
-import { batchKeysOf } from "../../core/protocol/atomic-batch.ts";
-import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
+import { checkAtomicBatchSize, readAtomicResults } from "../../client/api/atomic-batch.ts";
+import { type BatchOfBuckets, toBatchOfBuckets } from "../../client/api/batch-of-buckets.ts";
+import { homeKeyOf } from "../../core/protocol/batch-parts.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
-import { bytes } from "../../client/request/codec.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import { formatCount } from "../../core/base/format-count.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
@@ -28,13 +22,9 @@ const FORMS: ReadonlyMap<string, readonly string[]> = new Map([
   ["if-version", ["KEY", "VERSION"]],
   ["if-absent", ["KEY"]],
   ["if-range", ["PREFIX", "VERSION,..."]],
+  ["in", ["BUCKET"]],
 ]);
 const FORMS_TEXT = [...FORMS].map(([word, names]) => [word, ...names].join(" ")).join(" | ");
-
-interface Steps {
-  readonly items: AtomicBatchItem<Uint8Array>[];
-  readonly checks: AtomicBatchCheck[];
-}
 
 export function defineAtomicBatch(command: Command): void {
   command.argument("<steps...>", `${FORMS_TEXT}. A KEY that starts with [ is a tuple`);
@@ -42,14 +32,15 @@ export function defineAtomicBatch(command: Command): void {
   addExamples(command, [
     [`gramme atomic-batch put '["ada",2]' tea delete '["ada",1]'`, ""],
     ["gramme atomic-batch -b stock if-version {a}x V put {a}y 1", "V is from get --json"],
+    ["gramme atomic-batch in users put 7 Ada in emails put ada@x.org 7", "two buckets"],
   ]);
   command.action(async (args: readonly string[], flags: RequestFlags) => {
-    const { items, checks } = parseSteps(args);
-    const batch = toAtomicBatch({ name: flags.bucket, codec: bytes }, items, { checks });
+    const steps = parseSteps(args, flags.bucket);
+    const [{ items }, batch] = [steps, toBatchOfBuckets(steps)];
     checkAtomicBatchSize(batch);
-    const target = { key: toUserKey(batchKeysOf(batch)[0]!), body: batch };
     const done = await withCluster(flags, (client) => {
-      return sendRequest(client, buildRequest("batch", flags, target));
+      const home = homeKeyOf(client.layout().partitioner, batch);
+      return sendRequest(client, buildRequest("batch", flags, { home, body: batch }));
     });
     if (!flags.json) return print(`stored ${formatCount(items.length, "write")} atomically`);
     const types = items.map(({ type }) => type);
@@ -63,9 +54,11 @@ export function defineAtomicBatch(command: Command): void {
   });
 }
 
-function parseSteps(args: readonly string[]): Steps {
-  const { items, checks }: Steps = { items: [], checks: [] };
-  for (let at = 0; at < args.length;) {
+/** The step `in` chooses the bucket of the following steps. */
+function parseSteps(args: readonly string[], first: string): BatchOfBuckets {
+  const items: BatchOfBuckets["items"][number][] = [];
+  const checks: BatchOfBuckets["checks"][number][] = [];
+  for (let [at, bucket] = [0, first]; at < args.length;) {
     const word = args[at]!;
     const end = at + 1 + (FORMS.get(word)?.length ?? Infinity);
     if (end > args.length) {
@@ -74,19 +67,21 @@ function parseSteps(args: readonly string[]): Steps {
     }
     const [name, text = ""] = args.slice(at + 1, end) as [string, string?];
     const key: UserKey = name.startsWith("[") ? parseTuple(name) : name;
-    if (word === "put") items.push({ type: word, key, value: utf8Encode(text) });
-    else if (word === "delete") items.push({ type: word, key });
+    if (word === "in") bucket = name;
+    else if (word === "put") items.push({ type: word, bucket, key, value: utf8Encode(text) });
+    else if (word === "delete") items.push({ type: word, bucket, key });
     else if (word === "add") {
-      items.push({ type: word, key, amount: text.trim() === "" ? NaN : Number(text) });
-    } else if (word === "if-version") checks.push({ key, ifVersion: text });
-    else if (word === "if-absent") checks.push({ key, ifAbsent: true });
+      items.push({ type: word, bucket, key, amount: text.trim() === "" ? NaN : Number(text) });
+    } else if (word === "if-version") checks.push({ bucket, key, ifVersion: text });
+    else if (word === "if-absent") checks.push({ bucket, key, ifAbsent: true });
     else {
       checks.push({
+        bucket,
         prefix: parseTuple(name, "the prefix"),
         ifVersions: text === "" ? [] : text.split(","),
       });
     }
     at = end;
   }
-  return { items, checks };
+  return { bucket: first, items, checks };
 }

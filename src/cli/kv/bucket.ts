@@ -167,7 +167,7 @@ function defineSet(command: Command): void {
   addExamples(command, [
     ["gramme bucket set carts --kind dynamo --conflicts siblings", "keep concurrent puts"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
-    ["gramme bucket set bank --group main", "a transaction can then cover any keys"],
+    ["gramme bucket set bank --group main", "a range can then cover all keys"],
     ["gramme bucket set orders --journal 1d", "a change feed can then resume from a cursor"],
     ["gramme bucket set db0 --no-group", "shard Redis database 0"],
     ["gramme bucket set sessions --ttl 30m", "other settings stay as they are"],

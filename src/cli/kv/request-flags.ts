@@ -12,6 +12,7 @@ import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
 import { NAMED_LEVELS, type NamedLevel } from "../../core/model/buckets/level.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { withCondition } from "../../client/request/key-version.ts";
 
@@ -144,13 +145,16 @@ export function ttlFlag(command: Command): Command {
 export function buildRequest(
   operation: OperationKind,
   flags: RequestFlags,
-  target: { readonly key: UserKey; readonly value?: Uint8Array; readonly body?: AtomicBatch },
+  target:
+    | { readonly key: UserKey; readonly value?: Uint8Array }
+    | { readonly home: Key; readonly body: AtomicBatch },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   const request = clientRequest({
     operation,
-    key: toFullKey(flags.bucket, target.key),
-    body: target.body,
+    ...("home" in target
+      ? { key: target.home, body: target.body }
+      : { ...target, key: toFullKey(flags.bucket, target.key) }),
     r,
     w,
     pr: flags.pr ?? "default",
@@ -158,7 +162,6 @@ export function buildRequest(
     session: flags.session ?? false,
     timeoutMs: flags.timeout ?? 0,
     ttlMs: flags.ttl ?? 0,
-    ...(target.value === undefined ? {} : { value: target.value }),
     ...(flags.context !== undefined && { context: flags.context }),
   });
   return withCondition(request, flags);

@@ -2,6 +2,7 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { ABSENT_VERSION, addVersions, formatVersion } from "../../core/model/crdt/key-version.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
@@ -13,13 +14,15 @@ import {
   commandItem,
 } from "../../core/protocol/atomic-batch.ts";
 import { homeKeyOf } from "../../core/protocol/batch-parts.ts";
+import { PART_BYTES_MAX } from "../../core/protocol/cross-partition.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
 import type { SuccessOutcome } from "../request/call.ts";
 import { type Codec, encodeWith } from "../request/codec.ts";
 import { Context, contextBytes } from "../request/context.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import { partitionerOf } from "../request/declared-settings.ts";
+import { GrammeError, readableKey } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
@@ -64,7 +67,8 @@ export function toAtomicBatch<V>(
   items: readonly AtomicBatchItem<V>[],
   options: AtomicBatchOptions = {},
 ): AtomicBatch {
-  const { name: bucket, codec } = target;
+  const { name, names, codec } = target;
+  const bucketAt = (index: number): string => names?.[index] ?? name;
   const { checks = [] } = options;
   if (!Array.isArray(items)) throw invalidOption("items", "an array", items);
   if (!Array.isArray(checks)) throw invalidOption("checks", "an array", checks);
@@ -74,9 +78,11 @@ export function toAtomicBatch<V>(
   );
   checkItems(target, plain, options);
   return {
-    checks: checks.map((check, index) => toBatchCheck(bucket, check, `check ${index}`)),
+    checks: checks.map((check, index) =>
+      toBatchCheck(bucketAt(items.length + index), check, `check ${index}`),
+    ),
     items: items.map((item, index): AtomicItem => {
-      const common = { key: toFullKey(bucket, item.key), context: EMPTY_BYTES, ttlMs: 0 };
+      const common = { key: toFullKey(bucketAt(index), item.key), context: EMPTY_BYTES, ttlMs: 0 };
       if (item.type === "add") return commandItem(common.key, additionOf(item, index));
       const context = contextBytes(item.context);
       if (item.type === "delete") {
@@ -88,7 +94,7 @@ export function toAtomicBatch<V>(
   };
 }
 
-/** Throws unless a node can decode the batch. Only the node decides which keys may be together. */
+/** Throws unless a node can decode the batch. Only the node counts its scopes. */
 export function checkAtomicBatchSize(batch: AtomicBatch): void {
   const { checks, items } = batch;
   if (batchKeysOf(batch).length === 0) {
@@ -112,19 +118,31 @@ export async function sendAtomicBatch<T>(
   readConflict?: (encoded: Uint8Array) => T,
 ): Promise<T> {
   checkAtomicBatchSize(batch);
-  const ref = { ...bucket, key: homeKeyOf(bucket.scope.backend.layout?.()?.partitioner, batch) };
+  const home = homeKeyOf(partitionerOf(bucket.scope.backend), batch);
   const request = { operation: "batch", body: batch } as const;
   const readResult = (done: SuccessOutcome): T => {
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
     return read(done);
   };
+  const send = (key: Key): Promise<T> =>
+    sendRequest({ ...bucket, key }, request, options, readResult, readConflict);
   try {
-    return await sendRequest(ref, request, options, readResult, readConflict);
+    return await send(home);
   } catch (error) {
+    const large = largeKeyOf(batch, error);
+    // Only a node knows the size of a change, such as a new TTL of a large value.
+    if (large !== undefined && large !== home) return send(large);
     if (!GrammeError.is(error, "OUTCOME_UNKNOWN") || writtenItemsOf(batch).length > 0) throw error;
     const problem = "the reads or checks of an atomic batch got no response; nothing was written";
-    throw new GrammeError("UNAVAILABLE", problem, { retryable: true, key: ref.key, cause: error });
+    throw new GrammeError("UNAVAILABLE", problem, { retryable: true, key: home, cause: error });
   }
+}
+
+/** Returns a key of the part that was refused, because only the home of a batch may be so large. */
+function largeKeyOf({ items }: AtomicBatch, error: unknown): Key | undefined {
+  if (!GrammeError.is(error, "VALUE_TOO_LARGE") || error.needed !== PART_BYTES_MAX)
+    return undefined;
+  return items.find(({ key }) => readableKey(key) === error.key)?.key;
 }
 
 export function readAtomicResults(

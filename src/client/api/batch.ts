@@ -38,6 +38,8 @@ export type BatchResult =
 /** The bucket of a batch. See `BucketAccess.checkPut`. */
 export interface BatchTarget {
   readonly name: string;
+  /** Set if the batch has several buckets: the bucket of each item, and then of each check. */
+  readonly names?: readonly string[];
   checkPut?(context: Context | undefined, asSibling: boolean | undefined): void;
 }
 
@@ -107,7 +109,7 @@ export function checkItems<V>(
     checkNames(`batch item ${index}`, item, ITEM_FIELDS[type]);
     if (item.type === "put" && item.ttlMs !== undefined) checkTtl(item.ttlMs);
     if (item.type === "put") bucket.checkPut?.(item.context, asSibling);
-    keys.add(toFullKey(bucket.name, item.key));
+    keys.add(toFullKey(bucket.names?.[index] ?? bucket.name, item.key));
     if (keys.size > index) continue;
     const remedy = "Use one item per key, because a batch is unordered";
     const problem = `batch item ${index} has the same key as an earlier item`;

@@ -99,8 +99,8 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
   }
 
   /**
-   * Returns a group, whose buckets share one partition. Transactions, unique indexes and ranges
-   * then cover all of their keys. The call sends no request.
+   * Returns a group, whose buckets share one partition. Their transactions are cheaper, and a
+   * unique index or a range can cover all keys of a bucket. The call sends no request.
    *
    * @example
    * ```ts

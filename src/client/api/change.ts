@@ -31,7 +31,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly key: K;
   /** Resumes the feed after this change, or before it if `endsWrite` is false. */
   readonly cursor: string;
-  /** False if the next change belongs to the same transaction. */
+  /** False if the next change belongs to the same transaction, and to the same slot or group. */
   readonly endsWrite: boolean;
   /** True for the contents with which a feed with `snapshot` begins. */
   readonly isSnapshot: boolean;

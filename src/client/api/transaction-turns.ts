@@ -19,6 +19,7 @@ import {
 import { type BatchPart, homeKeyOf, partsOf, turnIdIn } from "../../core/protocol/batch-parts.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
+import { partitionerOf } from "../request/declared-settings.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { KeyQueue } from "./key-queue.ts";
@@ -81,7 +82,7 @@ export class TransactionTurns {
   }
 
   get #partitioner(): Partitioner | undefined {
-    return this.#job.bucket.scope.backend.layout?.()?.partitioner;
+    return partitionerOf(this.#job.bucket.scope.backend);
   }
 
   #partsOf(batch: AtomicBatch): readonly BatchPart[] | undefined {

@@ -67,8 +67,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   /**
    * Returns this transaction for another bucket or a queue, with its types, or the queries of an
-   * index. The buckets must be linearizable. They must also be in one group, or else all keys must
-   * have the same first part.
+   * index. The buckets must be linearizable.
    *
    * @example
    * ```ts

@@ -33,6 +33,8 @@ export interface RequestBackend {
   readonly catalogue?: Catalogue;
   /** The latest layout epoch from which it has learned that. */
   readonly catalogueEpoch?: number;
+  /** What it has learned about the groups of all buckets. */
+  readonly placements?: Pick<Layout, "epoch" | "partitioner"> | undefined;
   /** Fetches the layout, if the backend only has a copy of it. It resolves even if that fails. */
   refreshLayout?(): Promise<void>;
   /** Asks whether the backend's token may read all keys with a stored prefix, without a refusal. */

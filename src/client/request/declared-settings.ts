@@ -3,6 +3,7 @@
  * new layout whenever the settings change, so no request is needed.
  */
 import { type BucketSettings, Catalogue } from "../../core/model/buckets/catalogue.ts";
+import type { Partitioner } from "../../core/model/ring/slot.ts";
 import type { RequestBackend } from "./backend.ts";
 
 /** Returns undefined if the bucket has no settings, or if the backend has no layout. */
@@ -15,4 +16,9 @@ export function declaredSettings(
 
 export function catalogueOf(backend: Pick<RequestBackend, "layout" | "catalogue">): Catalogue {
   return backend.layout?.()?.catalogue ?? backend.catalogue ?? Catalogue.EMPTY;
+}
+
+/** Returns what divides the keys into scopes, or undefined if the backend does not know that yet. */
+export function partitionerOf(backend: RequestBackend): Partitioner | undefined {
+  return backend.layout?.()?.partitioner ?? backend.placements?.partitioner;
 }

@@ -4,6 +4,7 @@
  * Messages name options, limits, nodes, buckets and resolvers. They never contain a value or a key,
  * because messages end up in logs.
  */
+import { bytesToBinary } from "../../core/base/utf8.ts";
 import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
@@ -12,7 +13,7 @@ import { needsLinearizable } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf, kindOf } from "../../core/model/keys/key.ts";
 import { formatUserKey, isValidKey, type Tuple } from "../../core/model/keys/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
-import { decodeConflict } from "../../core/protocol/atomic-batch.ts";
+import { batchKeysOf, decodeConflict } from "../../core/protocol/atomic-batch.ts";
 import { brand } from "./brand.ts";
 
 /**
@@ -167,7 +168,7 @@ export class GrammeError extends Error {
   }
 }
 
-function readableKey(key: string): string {
+export function readableKey(key: string): string {
   if (kindOf(key) === "plain" || !isValidKey(key)) return key;
   return `${bucketOf(key)}/${formatUserKey(key)}`;
 }
@@ -201,8 +202,8 @@ const REMEDIES: { readonly [Code in ErrorCode]: string } = {
   KIND_MISMATCH: "",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:
-    'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +
-    'with the same hash tag, such as {ada}:cart and {ada}:total, or db.group("main").bucket(…)',
+    'Split it, give its keys the same first part, such as ["ada",1] and ["ada",2], or the same ' +
+    'hash tag, such as {ada}:cart and {ada}:total, or use db.group("main").bucket(…)',
   UNIQUE_VIOLATION: "Use other values, or query the index for the key that has them",
   INDEX_NOT_READY: "Wait for the index's ready(), or see gramme index list",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
@@ -242,8 +243,10 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
     ...(hasNumbers ? { needed, got } : {}),
     ...(retryAfterMs === 0 ? {} : { retryAfterMs }),
     ...(throttleReason === undefined ? {} : { throttleReason }),
-    key: request.key,
+    // The key of a batch's request only names its home, which depends on the layout.
+    key: request.operation === "batch" ? batchKeysOf(request.body)[0]! : request.key,
     ...(code === "CONFLICT" ? conflictDetails(failure, request) : {}),
+    ...(code === "VALUE_TOO_LARGE" ? largePartDetails(failure, request) : {}),
   });
 }
 
@@ -262,6 +265,13 @@ function conflictDetails({ context }: CallFailure, request: ClientRequest): Erro
   return check.bounds
     ? { key: check.key }
     : { key: check.key, version: formatVersion(first.version) };
+}
+
+/** A batch across scopes names a key of the part that is too large. No setting limits that. */
+function largePartDetails({ context }: CallFailure, { operation }: ClientRequest): ErrorDetails {
+  if (operation !== "batch" || context.length === 0) return {};
+  const remedy = "Split it, or give its large keys the same first part or hash tag";
+  return { key: bytesToBinary(context), remedy };
 }
 
 /** Duplicates `Context.toString`, because importing `Context` here would create a cycle. */

@@ -7,6 +7,7 @@
 import { assert } from "../base/assert.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
+import { binaryToBytes } from "../base/utf8.ts";
 import { isDelete, type LinearizableEnv } from "../commit-log/staged-commits.ts";
 import { decodeRecord, encodeRecord } from "../model/causality/record-codec.ts";
 import { bucketOf, headerKeyOf, type Key } from "../model/keys/key.ts";
@@ -86,7 +87,7 @@ export class PreparePlan implements Plan {
     let bytes = 0;
     for (const { key, delta } of changes) {
       const encoded = encodeRecord(delta);
-      if ((bytes += key.length + encoded.length) > INTENT_BYTES_MAX) return partTooLarge();
+      if ((bytes += key.length + encoded.length) > INTENT_BYTES_MAX) return partTooLarge(write);
       rows.push({ key, delta: encoded });
     }
     return putOf(write, this.#intentKey, encodeIntent({ ...this.#step, rows }));
@@ -179,9 +180,11 @@ export class FinishPlan implements Plan {
   }
 }
 
-function partTooLarge(): Failed {
+/** The context is a key of the part, so that the caller can make its scope the home instead. */
+function partTooLarge({ admitted }: PlannedWrite): Failed {
   const detail =
     `a transaction may write more than ${PART_BYTES_MAX} bytes in only one of its slots or ` +
-    "groups; nothing was written, so split it, or give its large keys one hash tag";
-  return failed("VALUE_TOO_LARGE", detail, { needed: PART_BYTES_MAX });
+    "groups; nothing was written";
+  const context = binaryToBytes(admitted.request.key);
+  return failed("VALUE_TOO_LARGE", detail, { needed: PART_BYTES_MAX, context });
 }

@@ -8,10 +8,11 @@ import {
   RESERVED_BUCKET_PROBLEM,
   TTL_MS_MAX,
 } from "../model/buckets/catalogue.ts";
-import { ENTRY_BYTES_MAX } from "../model/buckets/index-definition.ts";
+import { ENTRY_BYTES_MAX, PARTITION_KEY_PATH } from "../model/buckets/index-definition.ts";
+import { AFTER_ALL, encodeEntry, type IndexSpan } from "../model/buckets/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../model/keys/key.ts";
 import { isOneScope } from "../model/ring/scope.ts";
-import { formatUserKey } from "../model/keys/tuple.ts";
+import { formatUserKey, isValidKey, tupleOf } from "../model/keys/tuple.ts";
 import { type AtomicBatch, type AtomicItem, batchKeysOf } from "../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../protocol/range.ts";
@@ -111,6 +112,13 @@ function checkRanges(env: CoordinatorEnv, { checks }: AtomicBatch): Failed | und
     if (from > to || Math.max(from.length, to.length) > KEY_BYTES_MAX + ENTRY_BYTES_MAX) {
       return invalid("the bounds of an index check are not positions in ascending order");
     }
+    // The bucket may have been in a group when the client made its query.
+    if (index && env.layout().catalogue.isSharded(bucketOf(key)) && !isInSlotOf(key, index)) {
+      const detail =
+        `bucket ${bucketOf(key)} is sharded, and an index query of the transaction covers ` +
+        "several of its slots; nothing was written";
+      return failed("CROSS_PARTITION", detail);
+    }
     if (bounds === undefined) continue;
     const problem = checkRangePrefix(env.layout().partitioner, key);
     if (problem !== undefined) return invalid(problem);
@@ -118,6 +126,13 @@ function checkRanges(env: CoordinatorEnv, { checks }: AtomicBatch): Failed | und
     return invalid("a bound of a range is longer than any key");
   }
   return undefined;
+}
+
+/** Whether only keys with the first part of `key` can match. */
+function isInSlotOf(key: Key, { paths, entries }: IndexSpan): boolean {
+  if (paths[0] !== PARTITION_KEY_PATH || kindOf(key) !== "tuple" || !isValidKey(key)) return false;
+  const first = encodeEntry(tupleOf(key).slice(0, 1));
+  return entries.from >= first && entries.to <= first + AFTER_ALL;
 }
 
 function openItem(

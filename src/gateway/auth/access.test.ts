@@ -5,6 +5,13 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
+import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
+import { type AtomicBatch, commandItem } from "../../core/protocol/atomic-batch.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { checkBulkPermission } from "../../server/admin/bulk-permissions.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.fixture.ts";
@@ -45,6 +52,43 @@ test("tokens: the grant of a consumer cannot change what the status says of a ba
     return checkBulkPermission(access, { kind: "journal-request", ...query, ...report })?.code;
   });
   assert.deepEqual(codes, [undefined, "FORBIDDEN"]);
+});
+
+test("tokens: a batch across partitions needs a grant for each write, check and claim", async (t) => {
+  const path = join(temporaryDirectory(t), "tokens");
+  const token = tokenOf("shop", generateToken("shop"), [
+    "read own/*",
+    "write own/*",
+    "read shown/*",
+    "write hidden/*",
+  ]);
+  writeTokens(path, [token]);
+  const access = new TokenAccess(new TokenFile(path, () => {}), token, { client: LOCAL_CLIENT });
+  const node = await startStandaloneNode();
+  t.after(() => node.host.close());
+  const backend = new AuthorizedBackend(node.host, access);
+  const key = keyOf("own", "a");
+  const codeOf = async (parts: Partial<AtomicBatch>): Promise<string> => {
+    const body = { checks: [{ key, version: ABSENT_VERSION }], items: [], ...parts };
+    const request = clientRequest({ operation: "batch", key, body });
+    const outcome = await new Promise<CallOutcome>((resolve) => backend.submit(request, resolve));
+    return outcome.kind === "failed" ? outcome.code : "ok";
+  };
+  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 0 };
+  const codesIn = async (bucket: string): Promise<string[]> => {
+    const other = keyOf(bucket, "b");
+    return [
+      await codeOf({ items: [commandItem(other, callOf(CLEAR_SIGNATURE, undefined))] }),
+      await codeOf({
+        checks: [key, other].map((each) => ({ key: each, version: ABSENT_VERSION })),
+      }),
+      await codeOf({ claim: [other], turn }),
+    ];
+  };
+  // A claim returns the values of its checks as a conflict.
+  assert.deepEqual(await codesIn("own"), ["ok", "ok", "CONFLICT"]);
+  assert.deepEqual(await codesIn("shown"), ["FORBIDDEN", "ok", "FORBIDDEN"]);
+  assert.deepEqual((await codesIn("hidden")).slice(1), ["FORBIDDEN", "CONFLICT"]);
 });
 
 test("tokens: a token allows only its grants, until it is revoked", async (t) => {

@@ -389,6 +389,20 @@ test("grpc: an atomic batch succeeds or fails as a whole", async () => {
   assert.equal((await kv.get({ bucket, tuple: [first] })).values.length, 1);
 });
 
+test("grpc: each item and check of an atomic batch can name its bucket", async () => {
+  const kv = createClient(KV, grpc);
+  const member = { key: text("ada"), operation: { case: "put", value: text("1") } as const };
+  const email = { ...member, bucket: "emails", key: text("a@x") };
+  const condition = { case: "ifAbsent", value: true } as const;
+  const checks = [{ bucket: "emails", key: email.key, condition }];
+  const signUp = { bucket: "members", items: [member, email], checks };
+  await kv.atomicBatch(signUp);
+  assert.equal((await toFailure(kv.atomicBatch(signUp)))[0], Code.Aborted);
+  assert.equal((await kv.get({ bucket: "members", key: member.key })).values.length, 1);
+  assert.equal((await kv.get({ bucket: "members", key: email.key })).values.length, 0);
+  assert.equal((await toFailure(kv.batch({ items: [email] })))[0], Code.InvalidArgument);
+});
+
 test("grpc: an atomic batch commits only while its checks of keys and ranges hold", async () => {
   const kv = createClient(KV, grpc);
   const [bucket, first] = ["checked", { kind: { case: "text", value: "ada" } } as const];

@@ -14,6 +14,8 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { TUPLE_BYTES_MAX } from "../../core/model/keys/tuple.ts";
+import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { runAtomicBatch } from "../backend/atomic-batch.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { siblingsOfListed } from "../backend/listed-siblings.ts";
 import {
@@ -25,6 +27,7 @@ import {
   toCallOptions,
   ttlOption,
 } from "./request-options.ts";
+import { guardOf } from "./call-auth.ts";
 import { type FeedMessage, feedMessages } from "./feed-messages.ts";
 import { toFailure } from "./error-status.ts";
 import type {
@@ -121,7 +124,7 @@ export class KvService {
       ...ttlOption(ttlMs),
     };
     return {
-      results: (await into.batchSettled(items.map(toBatchItem), callOptions)).map(toBatchResult),
+      results: (await into.batchSettled(items.map(toPlainItem), callOptions)).map(toBatchResult),
     };
   };
 
@@ -129,14 +132,15 @@ export class KvService {
     { bucket, checks, items, ttlMs, options },
     scope,
   ) => {
-    const into = bucketFor(this.#backend, { bucket }, scope);
-    const writes = items.map(toAtomicItem);
-    const callOptions = {
-      ...toCallOptions(options, scope),
-      ...ttlOption(ttlMs),
-      checks: checks.map(toCheck),
+    this.#backend.assertLayoutKnown();
+    const batch = {
+      bucket: bucket || DEFAULT_BUCKET,
+      items: items.map((item, at) => ({ ...toAtomicItem(item, at), bucket: item.bucket })),
+      checks: checks.map((check, at) => ({ ...toCheck(check, at), bucket: check.bucket })),
     };
-    return { results: (await into.atomicBatch(writes, callOptions)).map(toBatchResult) };
+    const callOptions = { ...toCallOptions(options, scope), ...ttlOption(ttlMs) };
+    const results = await runAtomicBatch(this.#backend.scope(guardOf(scope)), batch, callOptions);
+    return { results: results.map(toBatchResult) };
   };
 
   async *scan(request: ScanRequest, scope: GrpcCallContext): AsyncGenerator<EntryPage> {
@@ -262,6 +266,12 @@ function toBatchItem(
   if (operation.case === "put") return { type: "put", key, value: operation.value, ...seen };
   if (operation.case === "delete") return { type: "delete", key, ...seen };
   throw new GrammeError("INVALID_ARGUMENT", `items[${index}] must set put or delete`);
+}
+
+function toPlainItem(item: ProtoBatchItem, index: number): BatchItem<Uint8Array> {
+  if (item.bucket === undefined) return toBatchItem(item, index);
+  const problem = `items[${index}] has a bucket, which only an atomic batch accepts`;
+  throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 
 function toAtomicItem(item: ProtoBatchItem, index: number): AtomicBatchItem<Uint8Array> {

@@ -1,6 +1,7 @@
 /**
  * `POST /v1/batch`: many independent writes in one request. `POST /v1/atomic-batch` takes the same
- * body with optional checks, and stores all items or none.
+ * body with optional checks, and stores all items or none. Each of its items and checks can have a
+ * `bucket` of its own.
  *
  *     { "bucket": "users", "items": [
  *         { "type": "put", "key": "ada", "value": { "born": 1815 } },
@@ -18,6 +19,7 @@ import type { BatchItem } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
+import { runAtomicBatch } from "../backend/atomic-batch.ts";
 import { errorDocument, HttpError } from "./http-error.ts";
 import { bodySchemaOf, BYTES, readJsonBody, withValue } from "./json-body.ts";
 import {
@@ -53,20 +55,31 @@ const TUPLE = v.pipe(
 );
 const DELETE = { type: v.literal("delete"), context: CONTEXT };
 const ANY_KEY = { key: v.exactOptional(BYTES), tuple: v.exactOptional(TUPLE) };
-const PUT = withValue({ type: v.literal("put"), context: CONTEXT, ...ANY_KEY });
+const PUT = { type: v.literal("put"), context: CONTEXT };
 const expectedItem = ({ expected }: v.VariantIssue): string =>
   expected === "Object" ? "an object" : '"put" or "delete"';
 const ITEM = v.pipe(
-  v.variant("type", [PUT, v.strictObject({ ...DELETE, ...ANY_KEY })], expectedItem),
+  v.variant(
+    "type",
+    [withValue({ ...PUT, ...ANY_KEY }), v.strictObject({ ...DELETE, ...ANY_KEY })],
+    expectedItem,
+  ),
   v.transform((item) => withKey(item)),
 );
 
 const ADD = { type: v.literal("add"), amount: v.number("a number") };
 
+const OWN_BUCKET = v.pipe(v.string(), v.description("The default is the bucket of the batch"));
+const BUCKET_KEY = { bucket: v.exactOptional(OWN_BUCKET), ...ANY_KEY };
+
 const ATOMIC_ITEM = v.pipe(
   v.variant(
     "type",
-    [PUT, v.strictObject({ ...DELETE, ...ANY_KEY }), v.strictObject({ ...ADD, ...ANY_KEY })],
+    [
+      withValue({ ...PUT, ...BUCKET_KEY }),
+      v.strictObject({ ...DELETE, ...BUCKET_KEY }),
+      v.strictObject({ ...ADD, ...BUCKET_KEY }),
+    ],
     ({ expected }) => (expected === "Object" ? "an object" : '"put", "delete" or "add"'),
   ),
   v.transform((item) => withKey(item)),
@@ -75,7 +88,7 @@ const ATOMIC_ITEM = v.pipe(
 /** The client library rejects the combinations of fields that are not a check. */
 const CHECK = v.pipe(
   v.strictObject({
-    ...ANY_KEY,
+    ...BUCKET_KEY,
     ifVersion: v.exactOptional(
       v.pipe(v.string(), v.description("The ETag of the key, without quotes")),
     ),
@@ -132,7 +145,7 @@ export const BATCH_ROUTES: readonly Route[] = [
     path: "/v1/atomic-batch",
     auth: "token",
     name: "runAtomicBatch",
-    description: "Writes up to 1,000 keys of one partition, all or none",
+    description: "Writes up to 1,000 keys of one or more buckets, all or none",
     parameters: PARAMETERS,
     requestBody: {
       type: "application/json",
@@ -160,10 +173,8 @@ async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResp
 
 async function atomicBatch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const options = parseBatchOptions(request);
-  const { bucket, checks, items } = await readJsonBody(request, ATOMIC_BATCH_BODY, {
-    hasValues: true,
-  });
-  const results = await ctx.bucket(bucket).atomicBatch(items, { ...options, checks });
+  const body = await readJsonBody(request, ATOMIC_BATCH_BODY, { hasValues: true });
+  const results = await runAtomicBatch(ctx.scope, body, options);
   return jsonResponse({ results: results.map(resultDocument) });
 }
 

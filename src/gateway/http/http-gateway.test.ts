@@ -277,6 +277,32 @@ test("http: an atomic batch commits only while its checks of keys and ranges hol
   );
 });
 
+test("http: each item and check of an atomic batch can name its bucket", async () => {
+  const post = (...items: object[]): Promise<Response> =>
+    request("/v1/atomic-batch", {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({
+        bucket: "members",
+        checks: [
+          { key: "bob", ifAbsent: true },
+          { bucket: "emails", key: "a@x", ifAbsent: true },
+        ],
+        items,
+      }),
+    });
+  const put = (key: string, text: string, bucket?: string) => ({ type: "put", bucket, key, text });
+  const read = async (path: string) => (await request(`/v1/kv/${path}`)).text();
+  assert.deepEqual(await codeOf(await post(put("k", "", "default"))), [409, "KIND_MISMATCH"]);
+  const twice = await post(put("k", ""), put("k", "", "members"));
+  assert.deepEqual(await codeOf(twice), [400, "INVALID_ARGUMENT"]);
+  const first = await post(put("ada", "1"), put("a@x", "2", "emails"), put("ada", "3", "emails"));
+  assert.equal(first.status, 200);
+  assert.deepEqual(await codeOf(await post(put("ada", "4"))), [412, "CONFLICT"]);
+  const paths = ["members/ada", "emails/a@x", "emails/ada"];
+  assert.deepEqual(await Promise.all(paths.map(read)), ["1", "2", "3"]);
+});
+
 test("http: an atomic batch succeeds or fails as a whole", async () => {
   const post = (...items: object[]): Promise<Response> =>
     request("/v1/atomic-batch", {

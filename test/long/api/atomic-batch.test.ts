@@ -26,6 +26,15 @@ test("atomic batch: the command applies its bucket, conflict rule and TTL", asyn
   assert.ok((await bucket.ttl(["a", 1]))! <= 3_600_000);
 });
 
+test("atomic batch: the step in chooses the bucket of the following steps", async () => {
+  const steps = "put ada 1 in emails if-absent a@x put a@x ada".split(" ");
+  const run = () => gramme(["atomic-batch", ...node, "--bucket", "members", ...steps]);
+  assert.deepEqual([(await run()).code, (await run()).code], [0, 7]);
+  await using db = await connect(node.slice(1));
+  assert.equal(await db.bucket("members", text).get("ada"), "1");
+  assert.equal(await db.bucket("emails", text).get("a@x"), "ada");
+});
+
 test("atomic batch: the command checks the versions that get, put and range print", async () => {
   const common = [...node, "--bucket", "checked"];
   const { version } = await grammeJson([

@@ -199,7 +199,7 @@ test("unique: one of many concurrent writes wins", async () => {
 test("unique: a sharded bucket enforces it only within a first part", async () => {
   const bucket = db.bucket("slugs", json<{ slug: string }>());
   const global = bucket.configureIndexes({ bySlug: { paths: ["slug"], unique: true } });
-  await assert.rejects(global, /no transaction covers all keys.*in a group/);
+  await assert.rejects(global, /cannot cover all keys.*in a group/);
   await bucket.configureIndexes({ bySlug: { paths: ["@partitionKey", "slug"], unique: true } });
   for (const first of ["ada", "bob"]) await bucket.put([first, 1], { slug: "a" });
   await assert.rejects(bucket.put(["ada", 2], { slug: "a" }), { code: "UNIQUE_VIOLATION" });

@@ -166,7 +166,7 @@ test("a group: buckets join it with their data", async () => {
   assert.deepEqual([await empty.get("copy"), await first.get("k")], [ADA, ADA]);
 });
 
-test("several buckets: any other combination fails with the declaration to make", async () => {
+test("several buckets: any keys can be combined, and what remains fails with its remedy", async () => {
   const [one, two] = [await declared("one"), await declared("two")];
   const alone = await declared("alone", { group: "alone" });
   const dynamo = db.bucket("dynamo", json<Ticket>(), { conflicts: "newest" });
@@ -175,12 +175,7 @@ test("several buckets: any other combination fails with the declaration to make"
       tx.put(["a"], ADA);
       tx.in(bucket).put([first, 1], ADA);
     });
-  const grouping = { code: "CROSS_PARTITION", message: /db\.group\("\w+"\)\.bucket\(/ };
-  await assert.rejects(write(two, "b"), grouping);
-  await assert.rejects(write(alone, "a"), grouping);
   await assert.rejects(write(dynamo as never, "a"), /bucket set dynamo --kind linearizable/);
-  // This first part has another slot than "a" in the same partition.
-  await assert.rejects(write(one, "b201"), { code: "CROSS_PARTITION" });
   await assert.rejects(write(cluster.stores[0]!.bucket("two"), "a"), /of another store/);
   const { byUser } = await two.configureIndexes({ byUser: { paths: ["user"] } });
   await assert.rejects(
@@ -188,6 +183,15 @@ test("several buckets: any other combination fails with the declaration to make"
     /\["@partitionKey","user"\]/,
   );
   assert.equal(await one.has(["a"]), false);
+  // The first part "b201" has another slot than "a" in the same partition.
+  for (const [bucket, first] of [
+    [two, "b"],
+    [alone, "a"],
+    [one, "b201"],
+  ] as const) {
+    await write(bucket, first);
+    assert.deepEqual([await one.delete(["a"]), await bucket.get([first, 1])], [true, ADA]);
+  }
 });
 
 test("a call that bypasses tx fails the transaction, even if the callback catches the error", async () => {

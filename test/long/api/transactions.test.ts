@@ -225,7 +225,9 @@ test("transaction: a failed read or an invalid write fails it, even if the callb
   const bodies: Record<string, (tx: Transaction<number>) => unknown> = {
     WRONG_TYPE: (tx) => tx.get("{f}set").catch(() => undefined),
     INVALID_ARGUMENT: (tx) => tx.sortedSet("{f}scores").set("ada", Number.NaN),
-    CROSS_PARTITION: (tx) => tx.put("{g}other", 1),
+    CROSS_PARTITION: (tx) => {
+      for (let slot = 0; slot < 110; slot++) tx.put(`other ${slot}`, 1);
+    },
   };
   for (const [code, body] of Object.entries(bodies)) {
     const failing = bucket.transaction(async (tx) => {

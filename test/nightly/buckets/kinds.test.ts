@@ -152,7 +152,7 @@ const LINEARIZABLE_CHECKS: Record<string, Check<LinearizableBucket<unknown>>> = 
     assert.equal(await bucket.get("n"), 4);
   },
 
-  async transactions(bucket, rival, sharded) {
+  async transactions(bucket, rival) {
     const take = (from: LinearizableBucket<unknown>, place: number): Promise<boolean> =>
       from.transaction(async (tx) => {
         if ((await tx.range({ prefix: ["hall", "seat"] }).toArray()).length >= 2) return false;
@@ -164,11 +164,10 @@ const LINEARIZABLE_CHECKS: Record<string, Check<LinearizableBucket<unknown>>> = 
     assert.equal(taken.filter(Boolean).length, 2);
     assert.equal(await bucket.counter(["hall", "sold"]).value(), 2);
 
-    const anyKeys = bucket.transaction((tx) => {
+    await bucket.transaction((tx) => {
       for (const key of ["alice", "bob", "carol"]) tx.put(key, 1);
     });
-    await (sharded ? assert.rejects(anyKeys, { code: "CROSS_PARTITION" }) : anyKeys);
-    assert.equal(await bucket.get("bob"), sharded ? undefined : 1);
+    assert.deepEqual(await rival.getMany(["alice", "bob", "carol"]), [1, 1, 1]);
   },
 };
 

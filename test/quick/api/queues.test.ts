@@ -20,9 +20,12 @@ import {
 } from "gramme";
 import { OpenStoreScope } from "#src/client/api/buckets.ts";
 import { BucketAccess } from "#src/client/api/buckets/bucket-access.ts";
+import { deleteItem } from "#src/client/api/queues/job-record.ts";
+import { JobStore } from "#src/client/api/queues/job-store.ts";
 import { Queue as QueueClass } from "#src/client/api/queues/queue.ts";
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
 import { Store as StoreClass, type StoreRows } from "#src/client/api/store.ts";
+import { type AtomicBatch, batchKeysOf } from "#src/core/protocol/atomic-batch.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
 import { encodeEntry, positionOf } from "#src/core/model/buckets/index-entry.ts";
@@ -644,6 +647,25 @@ test("the ended jobs that an outdated replica lists are not late, and hold up no
   await until("the job", () => runs === 2);
   // This handle has its own scope, so closing the store would not stop its worker.
   await worker.stop();
+});
+
+test("the writes of one tick share a batch only within a slot", async (t) => {
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close());
+  const submit = t.mock.method(client, "submit");
+  const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
+  const jobs = new JobStore(new BucketAccess({ scope, name: newName(), codec: json() }));
+  const keys = [
+    ["a", 1],
+    ["b201", 1],
+    ["a", 2],
+  ].map((key) => toFullKey(jobs.access.name, key));
+  assert.equal(jobs.partitionOf(keys[0]!), jobs.partitionOf(keys[1]!));
+  await Promise.all(keys.map((key) => jobs.write(undefined, [deleteItem(key)])));
+  const sent = submit.mock.calls.map(({ arguments: [{ body }] }) =>
+    batchKeysOf(body as AtomicBatch),
+  );
+  assert.deepEqual(new Set(sent.map(String)), new Set([`${keys[0]},${keys[2]}`, keys[1]]));
 });
 
 test("a queue refuses invalid input", async () => {

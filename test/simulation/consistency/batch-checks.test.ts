@@ -1,8 +1,8 @@
 /** Transactions of the client API, and their batches with checks, under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GrammeError } from "gramme";
-import { checkApplication } from "gramme/sim";
+import { GrammeError, json } from "gramme";
+import { type Application, checkApplication } from "gramme/sim";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/index.ts";
@@ -101,4 +101,42 @@ test("transaction: through crashes and partitions, each one takes effect whole a
   );
   assert.ok(report.operations["record"]!.succeeded > 100);
   assert.ok(unknown > 0, "no response was lost");
+});
+
+test("transaction: an application moves money across slots, and its history shows the claims", async () => {
+  const accounts = ["ada", "bob", "eve"];
+  const application: Application = {
+    operations: {
+      async transfer({ db, random }) {
+        const [from, to] = [random.pick(accounts), random.pick(accounts)];
+        await db.bucket("bank", json<number>()).transaction(async (tx) => {
+          tx.put(from, ((await tx.get(from)) ?? 0) - 1);
+          tx.put(to, ((await tx.get(to)) ?? 0) + 1);
+        });
+      },
+    },
+    async invariant({ db }) {
+      const bank = db.bucket("bank", json<number>());
+      const balances = await bank.transaction((tx) => tx.getMany(accounts));
+      return balances.reduce((sum: number, each = 0) => sum + each, 0) === 0;
+    },
+  };
+  const report = await checkApplication(application, { runs: 4 });
+  assert.ok(report.operations["transfer"]!.succeeded > 20);
+
+  const conflicting: Application = {
+    operations: {
+      async write({ db }) {
+        const bank = db.bucket("bank");
+        let runs = 0;
+        await bank.transaction(async (tx) => {
+          await tx.get("ada");
+          if (++runs === 1) await tx.outside(() => bank.put("ada", 1));
+          tx.put("bob", 1);
+        });
+      },
+    },
+    invariant: async ({ db }) => !(await db.bucket("bank").has("bob")),
+  };
+  await assert.rejects(checkApplication(conflicting), /claims its turn at bank\/ada\n/);
 });

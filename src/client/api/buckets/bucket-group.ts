@@ -94,9 +94,7 @@ export interface BucketGroup {
   readonly name: string;
   /** Like {@link Buckets.bucket}. The first call of the handle puts the bucket into the group. */
   readonly bucket: OpenBucket;
-  /**
-   * Like {@link Buckets.queue}. A transaction can then use the queue with any bucket of the group.
-   */
+  /** Like {@link Buckets.queue}. The first call of the handle puts the queue into the group. */
   readonly queue: OpenQueue;
 }
 

@@ -449,9 +449,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /**
-   * Writes up to 1,000 keys of one partition, and returns one result per item. Each replica stores
-   * all items or none. If the call fails with `OUTCOME_UNKNOWN` or `ABORTED`, the whole batch may
-   * still have been stored.
+   * Writes up to 1,000 keys, all or none, and returns one result per item. If the call fails with
+   * `OUTCOME_UNKNOWN` or `ABORTED`, the whole batch may still have been stored. In a sharded Dynamo
+   * bucket, the keys must have the same first part or hash tag.
    *
    * With `checks`, it is the commit of a {@link LinearizableBucket.transaction} whose reads you
    * have made yourself.

@@ -114,10 +114,9 @@ export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> exten
    * changed. Otherwise it runs `body` again, so `body` must have no other side effects. Returns the
    * result of `body`. If `body` throws, nothing is written. Transactions are serializable.
    *
-   * All keys must be in one partition: any keys of the buckets of one group, tuple keys with the
-   * same first part, or plain keys with the same hash tag. Otherwise it fails with
-   * `CROSS_PARTITION`. {@link Transaction.in} adds other buckets and indexes. A call that bypasses
-   * `tx` is refused.
+   * It can use any keys, in up to 100 slots or groups, and is cheapest within one.
+   * {@link Transaction.in} adds other buckets, queues and indexes. A call that bypasses `tx` is
+   * refused.
    *
    * After `OUTCOME_UNKNOWN` or `ABORTED`, the transaction may have committed, and is not repeated.
    *

@@ -19,8 +19,8 @@ export interface ConsumeOptions<K extends UserKey = UserKey>
   /** Ends once the feed has caught up, and the queue has only dead letters. */
   readonly untilCaughtUp?: boolean | undefined;
   /**
-   * The group of the consumer's queue, and so of the buckets that `job.complete` can write. By
-   * default, a new queue is placed like the consumed bucket. An existing queue stays where it is.
+   * The group of the consumer's queue, in which `job.complete` is cheapest. By default, a new queue
+   * is placed like the consumed bucket. An existing queue stays where it is.
    */
   readonly group?: string | undefined;
 }

@@ -8,6 +8,7 @@ import {
 import { AFTER_ALL, encodeEntry, entryAt, keyAt } from "../../../core/model/buckets/index-entry.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { NUMBER, numberPartAt } from "../../../core/model/keys/tuple-part.ts";
+import { scopeOf } from "../../../core/model/ring/scope.ts";
 import {
   type AtomicItem,
   decodeAtomicResults,
@@ -94,7 +95,7 @@ export class JobStore {
   #declaring: Promise<void> | undefined = undefined;
   #reading: TimeReading | undefined = undefined;
   #readingTime: Promise<void> | undefined = undefined;
-  /** The writes of this tick, by partition. */
+  /** The writes of this tick, by scope. A batch across scopes would be slower than its parts. */
   readonly #pending: Map<number, PendingWrite[]> = new Map();
   readonly #pendingKeys: Set<Key> = new Set();
 
@@ -236,9 +237,9 @@ export class JobStore {
       if (checked !== undefined && this.#pendingKeys.has(checked.key)) this.#flush();
       for (const { key } of items) this.#pendingKeys.add(key);
       if (this.#pending.size === 0) void Promise.resolve().then(() => this.#flush());
-      const partition = this.partitionOf(items[0]!.key);
-      const writes = this.#pending.get(partition) ?? [];
-      this.#pending.set(partition, writes);
+      const scope = scopeOf(this.rows.layout().partitioner, items[0]!.key);
+      const writes = this.#pending.get(scope) ?? [];
+      this.#pending.set(scope, writes);
       writes.push({ checked, items, resolve, reject });
     });
   }

@@ -87,9 +87,7 @@ export interface Job<V, K extends UserKey = UserKey> {
   readonly signal: AbortSignal;
   /**
    * Runs a transaction that also completes the job, so its writes take effect once. It fails if the
-   * worker has lost the lease. The keys must be in the job's partition: they have the same first
-   * part, or their buckets are in the queue's group. Without this call, the job completes when the
-   * handler returns.
+   * worker has lost the lease. Without this call, the job completes when the handler returns.
    */
   complete<Result>(body: (tx: StoreTransaction) => Result | PromiseLike<Result>): Promise<Result>;
 }

@@ -110,7 +110,7 @@ export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): str
     if (problem !== undefined) return `index ${name} ${problem}`;
     if (unique !== true || !isSharded || paths[0] === PARTITION_KEY_PATH) continue;
     return (
-      `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
+      `index ${name} cannot be unique, because its check cannot cover all keys of a sharded ` +
       `bucket: put it in a group, or start the paths with ${PARTITION_KEY_PATH} to make the ` +
       "index unique among the keys with the same first part"
     );
