@@ -140,9 +140,8 @@ export async function sendAtomicBatch<T>(
 
 /** Returns a key of the part that was refused, because only the home of a batch may be so large. */
 function largeKeyOf({ items }: AtomicBatch, error: unknown): Key | undefined {
-  if (!GrammeError.is(error, "VALUE_TOO_LARGE") || error.needed !== PART_BYTES_MAX)
-    return undefined;
-  return items.find(({ key }) => readableKey(key) === error.key)?.key;
+  const isOfPart = GrammeError.is(error, "VALUE_TOO_LARGE") && error.needed === PART_BYTES_MAX;
+  return isOfPart ? items.find(({ key }) => readableKey(key) === error.key)?.key : undefined;
 }
 
 export function readAtomicResults(

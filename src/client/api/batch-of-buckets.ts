@@ -22,6 +22,7 @@ export function toBatchOfBuckets({ bucket: name, items, checks }: BatchOfBuckets
   });
 }
 
-function withoutBucket<Entry>({ bucket: _, ...entry }: InBucket<Entry>): Entry {
+function withoutBucket<Entry>(named: InBucket<Entry>): Entry {
+  const { bucket: _, ...entry } = named;
   return entry as Entry;
 }

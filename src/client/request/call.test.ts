@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
+import { commandItem } from "../../core/protocol/atomic-batch.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
@@ -43,6 +46,29 @@ test("call: resolves on success", async () => {
   const backend = new ScriptedBackend(() => STORED);
   assert.equal(await call(backend, PUT), "stored");
   assert.equal(backend.requests.length, 1);
+});
+
+test("call: a batch whose outcome is unknown is resent for longer, the more scopes it has", async () => {
+  const secondsOf = async (keys: number, failure: typeof UNKNOWN): Promise<number> => {
+    let now = 0;
+    const after = (ms: number, run: () => void) => {
+      now += ms;
+      queueMicrotask(run);
+      return () => {};
+    };
+    const clock = { now: () => now, random: () => 0.1, after };
+    const backend = Object.assign(new ScriptedBackend(() => failure), { clock });
+    const items = Array.from({ length: keys }, (_, at) =>
+      commandItem(keyOf("bucket", `key ${at}`), callOf(CLEAR_SIGNATURE, undefined)),
+    );
+    const body = { checks: [], items };
+    await assert.rejects(
+      call(backend, clientRequest({ operation: "batch", key: items[0]!.key, body })),
+    );
+    return Math.round(now / 1_000);
+  };
+  const ofUnknown = await Promise.all([1, 11, 100].map((keys) => secondsOf(keys, UNKNOWN)));
+  assert.deepEqual([...ofUnknown, await secondsOf(100, NO_QUORUM)], [10, 14, 50, 10]);
 });
 
 test("call: rejects if reading the outcome throws", async () => {

@@ -17,7 +17,9 @@ import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts"
 import { Retries } from "../../core/retry/retries.ts";
 import type { BucketKind } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
+import { partsOf } from "../../core/protocol/batch-parts.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
+import { SCOPES_MAX } from "../../core/protocol/cross-partition.ts";
 import {
   canResend,
   type ClientRequest,
@@ -31,6 +33,7 @@ import type { AnyOptions } from "./call-options.ts";
 import type { CallQueue, QueuedCall, QueuePlace } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
 import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
+import { partitionerOf } from "./declared-settings.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
 import { isInCallback, refuseInCallback } from "./running-callback.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
@@ -239,6 +242,7 @@ export class Call<T> implements QueuedCall, RunMember {
       this.#deadlineAt,
       this.#scope.retryBudget,
       this.#callMadeAt,
+      this.#scopeCount,
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
@@ -246,6 +250,12 @@ export class Call<T> implements QueuedCall, RunMember {
     const mayRetry = this.#canRetry && (isResend || this.#caller.onRunFailed === undefined);
     if (waitMs === undefined || !mayRetry) return this.fail(retries.failure);
     this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));
+  }
+
+  get #scopeCount(): number {
+    const [{ operation, body }, partitioner] = [this.#request, partitionerOf(this.#scope.backend)];
+    if (operation !== "batch" || partitioner === undefined) return 1;
+    return Math.min(SCOPES_MAX, partsOf(partitioner, body)?.length ?? 1);
   }
 
   /** A store that is closing takes no new calls, but its queue lets the earlier ones finish. */

@@ -18,7 +18,7 @@ export function catalogueOf(backend: Pick<RequestBackend, "layout" | "catalogue"
   return backend.layout?.()?.catalogue ?? backend.catalogue ?? Catalogue.EMPTY;
 }
 
-/** Returns what divides the keys into scopes, or undefined if the backend does not know that yet. */
+/** Returns what divides keys into scopes, or undefined if the backend does not know that yet. */
 export function partitionerOf(backend: RequestBackend): Partitioner | undefined {
   return backend.layout?.()?.partitioner ?? backend.placements?.partitioner;
 }

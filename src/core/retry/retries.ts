@@ -38,6 +38,11 @@ const OVER_BUDGET_BACKOFF_MS = 250;
 const RENEWALS_MAX = 2;
 /** How long a call without a timeout is retried after its first failure. */
 export const DEADLINE_MS_DEFAULT = 10_000;
+/**
+ * A batch commits in its scopes one after the other, so it may still be running after that time.
+ * With 100 scopes, the sum stays below the minute for which nodes remember a reply.
+ */
+const FURTHER_SCOPE_MS = 400;
 /** A large collection can take minutes to load. */
 const COLLECTION_WAIT_MS_MAX = 300_000;
 /** The backoff lengthens a call by at most this fraction of the time that it has been failing. */
@@ -98,6 +103,7 @@ export class Retries {
   readonly #budget: RatioBudget;
   readonly #retriesMax: number | undefined;
   readonly #schedule: RetrySchedule;
+  readonly #scopes: number;
   #call: CallId | undefined;
   #callMadeAt: Instant;
   #retries = 0;
@@ -117,7 +123,9 @@ export class Retries {
     deadlineAt: Instant,
     budget: RatioBudget,
     callMadeAt: Instant = 0,
+    scopes = 1,
   ) {
+    this.#scopes = scopes;
     this.#callMadeAt = callMadeAt;
     this.#budget = budget;
     this.#request = { ...request, call: undefined };
@@ -182,11 +190,12 @@ export class Retries {
     if (code === "DAMAGED" && this.#retries > 0 && !isResend) return undefined;
     const { timeoutMs } = this.#request;
     const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
+    const runningMs = isResend ? (this.#scopes - 1) * FURTHER_SCOPE_MS : 0;
     return this.#schedule.waitMsAfter(now, fraction, {
       retryAfterMs,
       initialMs: isOverBudget ? OVER_BUDGET_BACKOFF_MS : BACKOFF_MS_INITIAL,
       reservedMs: isResend ? 0 : timeoutMs - lastStartMs(timeoutMs),
-      deadlineMs: isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT,
+      deadlineMs: isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT + runningMs,
     });
   }
 

@@ -30,7 +30,7 @@ async function transferAtOnce(stores: readonly Buckets[]): Promise<void> {
 }
 
 test("across partitions: the nodes of a cluster and a remote client share an account", async (t) => {
-  const cluster = await startCluster();
+  const cluster = await startCluster({ partitions: 16 });
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
   await transferAtOnce([db, ...cluster.stores]);
@@ -49,10 +49,9 @@ test("across partitions: a store that shares its directory with another works al
   await using second = await openCopy({ dataDir });
   const write = (key: string) =>
     second.transaction((tx) => {
-      for (const name of ["users", "emails"])
-        tx.in(second.bucket(name))
-          .counter(name + key)
-          .add();
+      const [users, emails] = [tx.in(second.bucket("users")), tx.in(second.bucket("emails"))];
+      users.counter(`users${key}`).add();
+      emails.counter(`emails${key}`).add();
     });
   await Promise.all([write("1"), write("1"), write("2")]);
   assert.deepEqual(await holder.bucket("users").getMany(["users1", "users2"]), [2, 1]);

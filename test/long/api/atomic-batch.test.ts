@@ -26,15 +26,6 @@ test("atomic batch: the command applies its bucket, conflict rule and TTL", asyn
   assert.ok((await bucket.ttl(["a", 1]))! <= 3_600_000);
 });
 
-test("atomic batch: the step in chooses the bucket of the following steps", async () => {
-  const steps = "put ada 1 in emails if-absent a@x put a@x ada".split(" ");
-  const run = () => gramme(["atomic-batch", ...node, "--bucket", "members", ...steps]);
-  assert.deepEqual([(await run()).code, (await run()).code], [0, 7]);
-  await using db = await connect(node.slice(1));
-  assert.equal(await db.bucket("members", text).get("ada"), "1");
-  assert.equal(await db.bucket("emails", text).get("a@x"), "ada");
-});
-
 test("atomic batch: the command checks the versions that get, put and range print", async () => {
   const common = [...node, "--bucket", "checked"];
   const { version } = await grammeJson([
@@ -69,7 +60,7 @@ test("atomic batch: the command checks the versions that get, put and range prin
   ];
   assert.equal(await run(...range, ...absent, "if-version", '["a",1]', String(version)), 0);
   assert.deepEqual(
-    [await run(...range), await run(...absent), await run("if-absent", "b")],
+    [await run(...range), await run(...absent), await run("if-range", "[]", "")],
     [7, 7, 2],
   );
   const remove = ["delete", ...common, "--tuple", '["a",1]', "--if-version", String(version)];
@@ -124,4 +115,13 @@ test("atomic batch: tuple keys keep their order and deletes through a move and a
   const { code, stderr } = await gramme(["restore", archive, "--node", listen]);
   assert.equal(code, 0, stderr);
   await verify(listen);
+});
+
+test("atomic batch: the step in chooses the bucket of the following steps", async () => {
+  const steps = "put ada 1 in emails if-absent a@x put a@x ada".split(" ");
+  const run = () => gramme(["atomic-batch", ...node, "--bucket", "members", ...steps]);
+  assert.deepEqual([(await run()).code, (await run()).code], [0, 7]);
+  await using db = await connect(node.slice(1));
+  assert.equal(await db.bucket("members", text).get("ada"), "1");
+  assert.equal(await db.bucket("emails", text).get("a@x"), "ada");
 });

@@ -85,14 +85,14 @@ test("transactions", () =>
     });
     assert.equal(isBooked, true);
 
-    await shop.valueList("{shop}:waiting").push("resize");
+    await shop.valueList("waiting").push("resize");
     await shop.transaction(async (tx) => {
-      const job = await tx.valueList("{shop}:waiting").shift();
+      const job = await tx.valueList("waiting").shift();
       if (job === undefined) return;
-      tx.valueList("{shop}:active").push(job);
-      tx.counter("{shop}:started").add();
+      tx.valueList("active").push(job);
+      tx.counter("started").add();
     });
-    assert.deepEqual(await shop.valueList("{shop}:active").values(), ["resize"]);
+    assert.deepEqual(await shop.valueList("active").values(), ["resize"]);
   }));
 
 test("transactions over several buckets", () =>
@@ -112,9 +112,8 @@ test("transactions over several buckets", () =>
     });
     assert.equal(await byUser.count(), 1);
 
-    const main = db.group("main");
-    const users = main.bucket("users", json<{ team: string }>());
-    const teams = main.bucket("teams", json<string[]>());
+    const users = db.bucket("users", json<{ team: string }>());
+    const teams = db.bucket("teams", json<string[]>());
 
     await db.transaction(async (tx) => {
       const members = (await tx.in(teams).get("engines")) ?? [];
