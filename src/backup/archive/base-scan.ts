@@ -15,7 +15,7 @@ import { type NodeSource, ReplicaWalker } from "../../client/scan/replica-walker
 import type { EveryReplica } from "./every-replica.ts";
 import { streamReplica } from "../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
-import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
+import { type CatalogueEntry, isReserved } from "../../core/model/buckets/catalogue.ts";
 import { type Key, kindOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
@@ -159,7 +159,7 @@ export class BaseScan {
   }
 
   async #copyRows(partition: number): Promise<BackedUpPartition> {
-    const { epoch } = this.#calls.backend.layout();
+    const { epoch, ownersEach } = this.#calls.backend.layout();
     await using rows = new RowMerger();
     const damaged = new Map<Key, Set<NodeId>>();
     const coverage = await this.#readReplicas({ partition, rows, damaged });
@@ -168,7 +168,8 @@ export class BaseScan {
     for await (const table of rows.tables()) {
       for (const [key, record] of table) {
         if (damaged.has(key)) saved.add(key);
-        if (kindOf(key) !== "chunk" && !isTombstoneRecord(record)) totals.keys++;
+        const isUserKey = kindOf(key) !== "chunk" && !isReserved(key);
+        if (isUserKey && !isTombstoneRecord(record)) totals.keys++;
         totals.bytes += key.length + record.length;
         this.#rows.push({ key, record });
         this.#rowBytes += key.length + record.length;
@@ -177,8 +178,11 @@ export class BaseScan {
     }
     for (const [key, nodes] of damaged) {
       totals.damaged += nodes.size;
+      // An outdated copy of an intent or a decision would restore a part of a transaction.
+      const copies = coverage.read.filter((id) => !nodes.has(id as NodeId)).length;
+      const isSaved = isReserved(key) ? 2 * copies >= ownersEach : saved.has(key);
       for (const node of nodes) {
-        this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
+        this.#listDamaged({ node, partition, ...printableKey(key), isSaved });
       }
     }
     return { partition, epoch, ...coverage, ...totals };

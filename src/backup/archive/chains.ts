@@ -55,6 +55,8 @@ export interface JournalSegmentHeader extends JournalTime {
   readonly holes: readonly MissingEntries[];
   /** The entries up to `time` that later segments may have, because their members were skipped. */
   readonly unread: readonly MissingEntries[];
+  /** The latest corrected time of a commit so far, if any. No later commit gets an earlier one. */
+  readonly correctedTime?: number | undefined;
 }
 
 /** Both ends are inclusive, in milliseconds since 1970. */
@@ -89,6 +91,7 @@ export const SEGMENT_HEADER: v.GenericSchema<unknown, JournalSegmentHeader> = v.
     weakQuorums: v.array(v.tuple([PRINTABLE, COUNT])),
     holes: MISSING_ENTRIES,
     unread: MISSING_ENTRIES,
+    correctedTime: v.optional(COUNT),
   }),
 ]);
 

@@ -18,17 +18,18 @@ import {
   type WeakQuorum,
   weakQuorumsOf,
 } from "../../core/feed/incomplete-buckets.ts";
+import { latestTimeOf, SettlingLogs } from "../../core/feed/settling-logs.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
 import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import { ALL_BUCKETS, BACKUP_CONSUMER, REGISTER_CONSUMER } from "../../core/journal/reads.ts";
+import { BACKUP_CONSUMER, backupJournalOf, REGISTER_CONSUMER } from "../../core/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";
 import { LEASE_MS, readHeader, type JournalSegmentHeader, segmentName } from "./chains.ts";
-import type { Manifest } from "./manifest.ts";
+import type { JournalTime, Manifest } from "./manifest.ts";
 import type { ArchivedRow } from "./object-codec.ts";
 
 /** The journal has lost entries, so the chain cannot continue. */
@@ -57,6 +58,7 @@ const SEGMENT_BYTES: number = 4 * 1024 * 1024;
 const SEGMENT_MS = 1_000;
 const IDLE_SEGMENT_MS = 5_000;
 const OFFSET_SEGMENTS = 4;
+const SETTLE_POLL_MS = 50;
 const EMPTY_HEADER = { time: 0, aheadUs: 0, buckets: [], weakQuorums: [], holes: [], unread: [] };
 
 export class JournalRecorder implements AsyncDisposable {
@@ -86,6 +88,8 @@ export class JournalRecorder implements AsyncDisposable {
   #offsets: number[] = [-Infinity];
   #waitsFor = "";
   #waitsSince = Infinity;
+  /** See `JournalSegmentHeader`. */
+  #correctedTime: number | undefined = undefined;
 
   static async start(
     backend: RowBackend,
@@ -93,9 +97,9 @@ export class JournalRecorder implements AsyncDisposable {
     options: RecorderOptions,
   ): Promise<JournalRecorder> {
     const { chain, segment } = options;
-    const resumed = segment > 0 && { cursor: (await readHeader(archive, chain, segment)).cursor };
-    const journal = archive.source.bucket ?? ALL_BUCKETS;
-    const reader = await JournalReader.open(backend, { journal, leaseMs: LEASE_MS, ...resumed });
+    const last = segment > 0 ? await readHeader(archive, chain, segment) : undefined;
+    const [journal, cursor] = [backupJournalOf(archive.source.bucket), last?.cursor];
+    const reader = await JournalReader.open(backend, { journal, leaseMs: LEASE_MS, cursor });
     try {
       // The first segment has only a cursor, so that even the shortest backup can be resumed.
       const header = { ...EMPTY_HEADER, cursor: formatCursor(reader.start) };
@@ -104,7 +108,13 @@ export class JournalRecorder implements AsyncDisposable {
       reader.close();
       throw error;
     }
-    return new JournalRecorder(backend, archive, reader, { ...options, segment: segment || 1 });
+    return new JournalRecorder(
+      backend,
+      archive,
+      reader,
+      { ...options, segment: segment || 1 },
+      last,
+    );
   }
 
   private constructor(
@@ -112,7 +122,9 @@ export class JournalRecorder implements AsyncDisposable {
     archive: Archive,
     reader: JournalReader,
     options: RecorderOptions,
+    last: JournalSegmentHeader | undefined,
   ) {
+    this.#correctedTime = last?.correctedTime;
     this.chain = options.chain;
     this.segment = options.segment;
     this.#backend = backend;
@@ -153,9 +165,28 @@ export class JournalRecorder implements AsyncDisposable {
     this.#reader.report(BACKUP_CONSUMER, REGISTER_CONSUMER);
   }
 
-  /** Returns a cluster time that is after every write so far. */
-  now(): Promise<number> {
-    return this.#reader.now();
+  /** Returns a cluster time after everything that a reachable member has stored so far. */
+  async now(): Promise<number> {
+    return latestTimeOf(await this.#reader.readNow());
+  }
+
+  /**
+   * Archives every commit that a scan may have seen, and returns the end of its base. That is
+   * undefined after a wait of `waitMsMax`. A resumed base does not know its earlier holes.
+   */
+  async archiveAfterScan(isResumed: boolean, waitMsMax: number): Promise<JournalTime | undefined> {
+    const results = await this.#reader.readNow();
+    let time = latestTimeOf(results);
+    let reached = await this.archiveUntil(time, waitMsMax);
+    const lacksMember = [...results.values()].some((each) => each?.isKept !== true);
+    const lacksEntries = isResumed || lacksMember || this.holes.length + reached.unread.length > 0;
+    // Rule X16: The scan may have seen a part of a commit that only a missing journal has so far.
+    if (lacksEntries && reached.time >= time) {
+      time = await this.#awaitSettledLogs(waitMsMax);
+      if (time < Infinity) reached = await this.archiveUntil(time, waitMsMax);
+    }
+    if (reached.time < time) return undefined;
+    return { time: Math.max(time, reached.correctedTime ?? 0), aheadUs: reached.aheadUs };
   }
 
   /**
@@ -173,6 +204,15 @@ export class JournalRecorder implements AsyncDisposable {
     this.#ended.abort();
     this.#reader.close();
     await this.#running.catch(() => {});
+  }
+
+  /** Returns the time of `SettlingLogs`, or Infinity after a wait of `waitMsMax`. */
+  async #awaitSettledLogs(waitMsMax: number): Promise<number> {
+    const logs = new SettlingLogs();
+    for (const until = performance.now() + waitMsMax; ; await this.#reader.pause(SETTLE_POLL_MS)) {
+      const time = logs.update(await this.#reader.readNow());
+      if (time !== undefined || performance.now() >= until) return time ?? Infinity;
+    }
   }
 
   async #run(): Promise<never> {
@@ -198,6 +238,7 @@ export class JournalRecorder implements AsyncDisposable {
         weakQuorums: this.#weakQuorums(),
         holes: this.#newHoles.splice(0),
         unread: batch.unread,
+        correctedTime: this.#correctedTime,
       };
       await this.#write(header);
       for (const request of answered) {
@@ -217,7 +258,10 @@ export class JournalRecorder implements AsyncDisposable {
     this.#newHoles.push(...holes);
     // A delayed response can only lower the measured offset, so the highest one is the best.
     this.#offsets[0] = Math.max(this.#offsets[0]!, aheadUs);
-    for (const { time: written, correctedTime: time = written, rows } of entries) {
+    for (const { time: written, correctedTime, commit, rows } of entries) {
+      // A correction must not move a commit behind a later one, which may depend on it.
+      const time = Math.max(correctedTime ?? written, (commit && this.#correctedTime) ?? 0);
+      if (commit !== undefined && correctedTime !== undefined) this.#correctedTime = time;
       for (const { key, record } of rows) {
         // A restore leaves the cursors of consumers alone, and they change every second.
         if (bucketOf(key) === CONSUMERS_BUCKET) continue;

@@ -9,6 +9,7 @@ import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
+  TRANSACTIONS_BUCKET,
 } from "../../core/model/buckets/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { formatUserKey } from "../../core/model/keys/tuple.ts";
@@ -186,10 +187,15 @@ export function countBelowQuorum({ partitions }: Manifest): number {
   return partitions.filter(({ read, hasQuorum }) => read.length > 0 && !hasQuorum).length;
 }
 
-/** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */
+/** Returns true if the backup may lack acknowledged writes, or a part of a transaction. */
 export function isIncomplete(manifest: Manifest): boolean {
   const isInconsistent = manifest.owners === "all" && manifest.end === undefined;
-  return isInconsistent || missingPartitions(manifest).length > 0;
+  return isInconsistent || missingPartitions(manifest).length > 0 || lacksTransactionRows(manifest);
+}
+
+/** Returns true if the backup could not read an intent or a decision. */
+export function lacksTransactionRows(manifest: Manifest): boolean {
+  return lostRows(manifest).some(({ bucket }) => bucket === TRANSACTIONS_BUCKET);
 }
 
 /** Returns the listed unreadable rows that no other replica supplied. */

@@ -27,7 +27,7 @@ import { slotOf } from "../../core/model/ring/slot.ts";
 import { isSelected } from "../../core/model/keys/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
 import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
-import { ALL_BUCKETS } from "../../core/journal/reads.ts";
+import { ALL_BUCKETS, backupJournalOf } from "../../core/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
@@ -278,7 +278,7 @@ class KeyRestore {
   }
 
   async #isJournaled(bucket: string): Promise<boolean> {
-    for (const journal of [ALL_BUCKETS, bucket]) {
+    for (const journal of [ALL_BUCKETS, backupJournalOf(bucket), bucket]) {
       if (!this.#isOn.has(journal)) this.#isOn.set(journal, this.#client.keepsJournal(journal));
       if (await this.#isOn.get(journal)) return true;
     }

@@ -15,7 +15,7 @@ import { isDead } from "../../core/model/causality/register.ts";
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
 import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
 import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/keys/key.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { CONSUMERS_BUCKET, isReserved } from "../../core/model/buckets/catalogue.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, formatSource } from "./archive.ts";
@@ -35,6 +35,7 @@ import {
   type ScanProgress,
 } from "./manifest.ts";
 import type { ArchivedRow, DecodedObject } from "./object-codec.ts";
+import { malformedTransaction, OpenTransactions } from "./open-transactions.ts";
 import { RowMerger } from "./row-merger.ts";
 
 export interface SnapshotOptions {
@@ -171,6 +172,7 @@ export class Snapshot implements AsyncDisposable {
   async #load(): Promise<void> {
     const { base, lastSegment } = this.#point;
     const names = namesOf(this.archive, base, lastSegment);
+    await using transactions = new OpenTransactions();
     const read = (
       name: string,
       at: number,
@@ -183,9 +185,16 @@ export class Snapshot implements AsyncDisposable {
       const contents = await Promise.all(some.map((name, at) => read(name, first + at)));
       for (const [at, { header, batches }] of contents.entries()) {
         if ("time" in header) this.#addHeader(header);
-        for await (const rows of batches) await this.#add(some[at]!, rows);
+        for await (const rows of batches) await this.#add(some[at]!, rows, transactions);
         this.#options.onObject?.(some[at]!, names.length);
       }
+    }
+    // Rule X13: The snapshot has the home's part of these transactions, and perhaps other parts.
+    for await (const rows of transactions.committedDeltas()) {
+      if (!rows.every((row) => !isReserved(row.key) && this.#select(row))) {
+        throw malformedTransaction();
+      }
+      await this.rows.spillIfFull();
     }
   }
 
@@ -202,21 +211,26 @@ export class Snapshot implements AsyncDisposable {
   }
 
   /** The rows of a journal entry have the same time, so they are added or left out together. */
-  async #add(name: string, rows: readonly ArchivedRow[]): Promise<void> {
-    const { bucket, as } = this.#options;
-    for (const { key, record, time = 0 } of rows) {
-      if (time > this.#point.time) continue;
-      // A consumer whose cursor was restored would skip or repeat changes.
-      if (bucket === undefined && bucketOf(key) === CONSUMERS_BUCKET) continue;
-      if (bucket !== undefined && bucketOf(key) !== bucket) continue;
-      if (!isSelected(key, this.prefixIn(bucketOf(key)))) continue;
-      const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);
-      if (!this.rows.add({ key: renamed, record })) {
-        throw this.archive.damaged(name, "has a malformed record");
-      }
-      if (kindOf(key) !== "chunk") this.rowCount++;
+  async #add(name: string, rows: readonly ArchivedRow[], open: OpenTransactions): Promise<void> {
+    for (const row of rows) {
+      if ((row.time ?? 0) > this.#point.time) continue;
+      const isValid = isReserved(row.key) ? open.add(row) : this.#select(row);
+      if (!isValid) throw this.archive.damaged(name, "has a malformed record");
     }
     await this.rows.spillIfFull();
+    await open.spillIfFull();
+  }
+
+  /** Adds the row if the options select it. Returns false if it is malformed. */
+  #select({ key, record }: KeyRecord): boolean {
+    const { bucket, as } = this.#options;
+    // A consumer whose cursor was restored would skip or repeat changes.
+    if (bucket === undefined && bucketOf(key) === CONSUMERS_BUCKET) return true;
+    if (bucket !== undefined && bucketOf(key) !== bucket) return true;
+    if (!isSelected(key, this.prefixIn(bucketOf(key)))) return true;
+    if (kindOf(key) !== "chunk") this.rowCount++;
+    const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);
+    return this.rows.add({ key: renamed, record });
   }
 }
 

@@ -192,11 +192,13 @@ async function takeBase(
   const calls = new EveryReplica(backend, options.timeoutMs);
   const scope = { base, signal, copysets: () => recorder.copysets };
   const scanned = await new BaseScan(calls, archive, scope, options).run(packs.length);
-  const time = await recorder.now();
-  const reached = await untilAborted(recorder.archiveUntil(time, waitMsMax), signal);
+  const reached = await untilAborted(
+    recorder.archiveAfterScan(packs.length > 0, waitMsMax),
+    signal,
+  );
   // A write that is older than the journal may be only on the replicas that were not read.
   const hasQuorums = scanned.partitions.every(({ hasQuorum }) => hasQuorum);
-  const end = hasQuorums && reached.time >= time && { end: { time, aheadUs: reached.aheadUs } };
+  const end = hasQuorums && reached && { end: reached };
   const unreadNodes = Math.max(...scanned.partitions.map((each) => each.unreadNodes));
   const incompleteBuckets = end ? recorder.incompleteBuckets(unreadNodes) : [];
   const manifest = { ...scanned, lastSegment: recorder.segment, ...end, incompleteBuckets };

@@ -5,7 +5,7 @@ import { removeLag } from "../../client/api/named-consumer.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
-import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../core/journal/reads.ts";
+import { BACKUP_CONSUMER, backupJournalOf } from "../../core/journal/reads.ts";
 import { storageIdOf } from "../shared/cluster-identity.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -178,7 +178,7 @@ async function follow(client: RemoteClient, archive: Archive, flags: BackupFlags
 }
 
 async function forget(client: RemoteClient, { bucket }: BackupFlags): Promise<void> {
-  await removeLag(client, bucket ?? ALL_BUCKETS, BACKUP_CONSUMER);
+  await removeLag(client, backupJournalOf(bucket), BACKUP_CONSUMER);
   print(
     `the cluster expects no continuous backup of ${bucket ? `bucket ${bucket}` : "all buckets"}`,
   );

@@ -4,6 +4,7 @@ import { Progress } from "../shared/progress.ts";
 import { formatMoment } from "../../backup/archive/chains.ts";
 import {
   countBelowQuorum,
+  lacksTransactionRows,
   lostRows,
   type Manifest,
   missingPartitions,
@@ -58,6 +59,8 @@ export function backupWarnings(
   if (manifest.end === undefined) {
     const cause = warnings.length > 0 ? "" : "too many members were unreachable, so ";
     warnings.push(`${cause}the backup is not consistent: it may hold part of a transaction`);
+  } else if (lacksTransactionRows(manifest)) {
+    warnings.push("the state of a transaction was unreadable, so the backup may hold part of it");
   }
   const lost = new Set(lostRows(manifest).map(({ bucket, key }) => `${bucket}/${key}`));
   if (lost.size > 0) {

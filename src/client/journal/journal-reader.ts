@@ -24,7 +24,7 @@ import type { DeclaredLevel } from "../../core/model/buckets/catalogue.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { US_PER_MS } from "../../core/journal/cluster-clock.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import { ALL_BUCKETS, FROM_NOW } from "../../core/journal/reads.ts";
+import { bucketOfJournal, FROM_NOW } from "../../core/journal/reads.ts";
 import { SILENCE_MS } from "../../core/retry/retries.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
@@ -33,7 +33,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 
 export interface JournalReaderOptions {
-  /** The name of a bucket, or `ALL_BUCKETS`. */
+  /** The name of a bucket, or the result of `backupJournalOf`. */
   readonly journal: string;
   /** See `JournalQuery`. With 0, the bucket needs the setting `journal`. */
   readonly leaseMs: number;
@@ -146,9 +146,12 @@ export class JournalReader {
     }
   }
 
-  /** Returns a cluster time after everything that a reachable member has stored so far. */
-  async now(): Promise<number> {
-    return Math.max(...(await this.#positionNow()).members.values());
+  /** Returns the present state of each member, or undefined for one that does not respond. */
+  async readNow(): Promise<ReadonlyMap<NodeId, JournalResponse | undefined>> {
+    const results = new Map<NodeId, JournalResponse | undefined>();
+    await Promise.all(this.#askMembers(results));
+    if (this.#error !== undefined) throw this.#error;
+    return results;
   }
 
   /** Tells the members, with the next reads, up to which time a consumer is done. 0 removes it. */
@@ -194,16 +197,12 @@ export class JournalReader {
 
   async #positionNow(): Promise<FeedPosition> {
     for (const retries = new CallRetries(this.#backend, this.#options); ;) {
-      const members = this.#members();
       const results = new Map<NodeId, JournalResponse | undefined>();
-      const reads = members.map(async (node) => {
-        const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
-        results.set(node, undefined);
-        results.set(node, await this.#send(read, false));
-      });
+      const reads = this.#askMembers(results);
       const { journal, needsQuorum = false } = this.#options;
       const { catalogue } = this.#backend.layout();
-      const isLinearizable = journal !== ALL_BUCKETS && catalogue.rules(journal).isLinearizable;
+      const bucket = bucketOfJournal(journal);
+      const isLinearizable = bucket !== undefined && catalogue.rules(bucket).isLinearizable;
       const positionOf = (): FeedPosition | undefined =>
         JournalMerge.positionNow(journal, results, isLinearizable);
       // The calls of a store may be waiting, so a slow member is left behind if it is not needed.
@@ -221,6 +220,14 @@ export class JournalReader {
         throw new GrammeError("UNAVAILABLE", problem, { remedy: "Check gramme status, and retry" });
       }
     }
+  }
+
+  #askMembers(results: Map<NodeId, JournalResponse | undefined>): Promise<void>[] {
+    return this.#members().map(async (node) => {
+      const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
+      results.set(node, undefined);
+      results.set(node, await this.#send(read, false));
+    });
   }
 
   #members(): readonly NodeId[] {

@@ -280,14 +280,14 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     });
   }
 
-  #hasRowsOf(partition: number, bucket: string): boolean {
+  #hasRowsOf(partition: number, bucket: string | undefined): boolean {
     const { tail } = this.#env.store.log(partition);
     const rows = tail === undefined ? [] : [...tail.previous.rows, ...tail.entry.rows];
-    return rows.some(({ key }) => bucketOf(key) === bucket);
+    return rows.some(({ key }) => bucket === undefined || bucketOf(key) === bucket);
   }
 
-  /** Returns the progress of all logs, from which a change feed of the bucket starts. */
-  progress(bucket: string): readonly LogProgress[] {
+  /** Returns the progress of all logs, for the journal of one bucket or of all. */
+  progress(bucket: string | undefined): readonly LogProgress[] {
     const { layout, store } = this.#env;
     const all: LogProgress[] = [];
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {

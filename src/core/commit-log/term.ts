@@ -254,7 +254,7 @@ export class Term implements DeadlineTarget {
    * is unnecessary if it reads none of the voters that have chosen the entry.
    */
   awaitJournals(now: Instant, done: (now: Instant, isJournaled: boolean) => void): void {
-    if (!this.#isBackedUp || this.isSoleVoter) return done(now, true);
+    if (!this.#isBackedUp) return done(now, true);
     if (this.isOver) return done(now, false);
     const empty = { changes: [], rows: [], reply: undefined, onlyDeletes: true };
     this.propose(now, {

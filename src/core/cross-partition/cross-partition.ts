@@ -111,7 +111,7 @@ export class CrossPartition implements Homes {
       const value = valueOf(write, decisionKey);
       return "kind" in value ? value : resultOf(value, emptyReceipt(write.env, write.admitted));
     };
-    // X13: The finish that follows must not reach a backup that lacks the decision.
+    // Rule X13: The finish that follows must not reach a backup that lacks the decision.
     return { reads: () => reads, writes: () => [], run, awaitsJournals: true };
   }
 }

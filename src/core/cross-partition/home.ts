@@ -242,7 +242,7 @@ export class HomePlan implements Plan {
     // Rule X7: The row is free only once no participant can ask for this decision.
     const giveBack = (_: Instant, isFinished: boolean): void =>
       this.#rows!.giveBack(attempt.decisionKey, isFinished);
-    // X13: A finish must not reach a backup that lacks the decision.
+    // Rule X13: A finish must not reach a backup that lacks the decision.
     this.#term!.awaitJournals(now, (at, isJournaled) => {
       if (isJournaled) this.#homes.steps.finish(at, "apply", attempt, this.#scopes, giveBack);
       else giveBack(at, false);

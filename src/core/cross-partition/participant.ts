@@ -64,7 +64,7 @@ export class PreparePlan implements Plan {
     const { attempt, decisionKey, scope } = this.#step;
     const buckets = [...new Set(changes.map(({ key }) => bucketOf(key)))];
     const held = new HeldScope({ attempt, decisionKey, scope, buckets }, now, changes);
-    // X13: The decision must not reach a backup that lacks the intent.
+    // Rule X13: The decision must not reach a backup that lacks the intent.
     this.awaitsJournals = intent !== undefined;
     // Rule X1: The checks must hold until the decision, so a part without changes is held too.
     return {
@@ -95,7 +95,7 @@ export class PreparePlan implements Plan {
 }
 
 export class FinishPlan implements Plan {
-  /** X13: The next use of the decision row must not reach a backup that lacks this finish. */
+  // Rule X13: The next use of the decision row must not reach a backup that lacks this finish.
   readonly awaitsJournals = true;
   readonly #env: LinearizableEnv;
   readonly #step: PeerStep;

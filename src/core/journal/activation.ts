@@ -8,7 +8,7 @@ import { copysetsOf, majorityCopysets } from "../model/ring/copysets.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { NO_HISTORY, withCopysets } from "./copyset-history.ts";
-import { ALL_BUCKETS } from "./reads.ts";
+import { bucketOfJournal, isBackupJournal } from "./reads.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalDeps, JournalStore } from "./store.ts";
 
@@ -88,7 +88,7 @@ export class JournalActivation {
   lease(name: string, leaseMs: number): void {
     const leased = [...this.#store.on.values()].filter(({ head }) => head.leaseMs > 0);
     // Watches of many buckets must not prevent a backup.
-    const isExempt = name === ALL_BUCKETS || this.#store.on.has(name);
+    const isExempt = isBackupJournal(name) || this.#store.on.has(name);
     if (leased.length >= LEASED_JOURNALS_MAX && !isExempt) return;
     const journal = this.#store.open(name);
     const { head } = journal;
@@ -121,6 +121,10 @@ export class JournalActivation {
     head.maxBytes = setting?.maxBytes ?? JOURNAL_BYTES_DEFAULT;
     if (retentionMs > 0) this.#store.on.set(name, journal);
     else this.#store.on.delete(name);
+    if (isBackupJournal(name)) {
+      if (retentionMs > 0) this.#store.backups.set(bucketOfJournal(name), journal);
+      else this.#store.backups.delete(bucketOfJournal(name));
+    }
     const isSwitched = isOn !== retentionMs > 0;
     if (isSwitched) this.#store.write(journal.reset(isNew ? 0 : time));
     this.#recordCopysets(journal);
@@ -151,8 +155,8 @@ export class JournalActivation {
     if (history !== NO_HISTORY && this.#recorded.get(journal) === inputs) return;
     this.#recorded.set(journal, inputs);
     const step = { time: this.#store.time(), epoch };
-    const sets =
-      name === ALL_BUCKETS ? majorityCopysets(layout()) : copysetsOf(layout(), name, config.w);
+    const bucket = bucketOfJournal(name);
+    const sets = bucket ? copysetsOf(layout(), bucket, config.w) : majorityCopysets(layout());
     journal.history = withCopysets(history, step, sets, head.floor);
     if (journal.history !== history) this.#store.write([journal.historyWrite()]);
   }

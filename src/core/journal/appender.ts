@@ -3,13 +3,14 @@
  * journal is on, a write costs one comparison more.
  */
 import type { Instant } from "../base/instant.ts";
+import { isReserved, TRANSACTIONS_BUCKET } from "../model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../model/keys/key.ts";
 import { NO_TOKEN } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
+import { rowsForBackupOf } from "../protocol/transaction-rows.ts";
 import type { RowWrite } from "../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { entryBytesMax, type JournalEntry, type JournalRow, NO_STAMP } from "./entry.ts";
-import { ALL_BUCKETS } from "./reads.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalDeps, JournalStore } from "./store.ts";
 import type { JournalActivation } from "./activation.ts";
@@ -55,17 +56,19 @@ export class JournalAppender {
     this.#activation = activation;
   }
 
-  /** Whether any journal is on. */
-  get isOn(): boolean {
+  /** Whether the journal of a backup is on. At any other time, such a journal has a hole. */
+  get isBackedUp(): boolean {
     this.#activation.applyIfDue();
-    return this.#store.on.size > 0;
+    return this.#store.backups.size > 0;
   }
 
   /** Whether a write of this key must go through `persist`. */
   covers(key: Key): boolean {
     this.#activation.applyIfDue();
-    const on = this.#store.on;
-    return on.size > 0 && (on.has(ALL_BUCKETS) || on.has(bucketOf(key)));
+    const { on, backups } = this.#store;
+    if (on.size === 0) return false;
+    if (isReserved(key)) return backups.size > 0;
+    return backups.has(undefined) || on.has(bucketOf(key)) || backups.has(bucketOf(key));
   }
 
   /** Whether the journal of the key's bucket is on. */
@@ -126,13 +129,16 @@ export class JournalAppender {
   /** Returns each journal that is on for some of the rows, with those rows. */
   #select(rows: readonly JournalRow[]): Selection {
     const selected: [Journal, readonly JournalRow[]][] = [];
-    const all = this.#store.on.get(ALL_BUCKETS);
-    if (all !== undefined) selected.push([all, rows]);
+    const { on, backups } = this.#store;
+    for (const [bucket, journal] of backups) {
+      const own = bucket === undefined ? rows : rowsForBackupOf(bucket, rows);
+      if (own.length > 0) selected.push([journal, own]);
+    }
     const isSingle = rows.length === 1;
     const first = bucketOf(rows[0]!.key);
     for (const name of isSingle ? [first] : new Set(rows.map(({ key }) => bucketOf(key)))) {
-      const journal = this.#store.on.get(name);
-      if (journal === undefined) continue;
+      const journal = on.get(name);
+      if (journal === undefined || name === TRANSACTIONS_BUCKET) continue;
       selected.push([journal, isSingle ? rows : rows.filter(({ key }) => bucketOf(key) === name)]);
     }
     return selected;

@@ -18,7 +18,7 @@ import { encodeHistory, NO_HISTORY } from "./copyset-history.ts";
 import { decodeEntries, writeEntry } from "./entry.ts";
 import { journalId, type JournalRows } from "./journal.ts";
 import {
-  ALL_BUCKETS,
+  bucketOfJournal,
   FROM_NOW,
   type JournalQuery,
   type JournalReport,
@@ -89,8 +89,7 @@ export class JournalReadHandler {
       const isListed = each.name === name && each.isOn && each.head.end > 0;
       return isListed ? [{ author: each.author!, end: each.head.end }] : [];
     });
-    const logs =
-      after === FROM_NOW && this.#mayFeedCommits(name) ? this.#deps.logsOf(name) : NO_LOGS;
+    const logs = after === FROM_NOW ? this.#logsOf(bucketOfJournal(name)) : NO_LOGS;
     const own = this.#store.on.get(name)?.history ?? NO_HISTORY;
     const lastStep = own.steps.at(-1)?.time ?? 0;
     const history = (query.knownStep ?? lastStep) === lastStep ? EMPTY_BYTES : encodeHistory(own);
@@ -120,8 +119,10 @@ export class JournalReadHandler {
     }));
   }
 
-  #mayFeedCommits(journal: string): boolean {
-    return journal !== ALL_BUCKETS && this.#deps.layout().catalogue.rules(journal).isLinearizable;
+  #logsOf(bucket: string | undefined): ReturnType<JournalDeps["logsOf"]> {
+    const { layout, logsOf } = this.#deps;
+    const hasCommits = bucket === undefined || layout().catalogue.rules(bucket).isLinearizable;
+    return hasCommits ? logsOf(bucket) : NO_LOGS;
   }
 
   #recordConsumer({ journal: name, consumer, consumerTime }: JournalQuery): void {

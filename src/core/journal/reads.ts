@@ -4,8 +4,23 @@ import type { NodeId } from "../model/node-id.ts";
 import type { JournalSlice } from "./journal.ts";
 import type { UnconfirmedTimes } from "./unconfirmed-period.ts";
 
-/** The name of the journal that covers every bucket. Any other is named after its bucket. */
+/** The name of the journal that covers every bucket. That of a feed is named after its bucket. */
 export const ALL_BUCKETS = "*";
+
+/** Returns the name of the journal for the backups of one bucket, or of all. */
+export function backupJournalOf(bucket = ""): string {
+  return ALL_BUCKETS + bucket;
+}
+
+/** Only these journals have the rows of transactions across partitions. */
+export function isBackupJournal(journal: string): boolean {
+  return journal.startsWith(ALL_BUCKETS);
+}
+
+/** Returns undefined for the journal of all buckets. */
+export function bucketOfJournal(journal: string): string | undefined {
+  return isBackupJournal(journal) ? journal.slice(ALL_BUCKETS.length) || undefined : journal;
+}
 
 /** As `after`, this asks only for the member's time and the progress of its commit logs. */
 export const FROM_NOW = 0;
@@ -73,7 +88,7 @@ export interface JournalResult extends JournalSlice {
 
 /** The size of a journal, and the progress of its readers. */
 export interface JournalReport {
-  /** The name of a bucket, or `*` for the journal of all buckets, which backups read. */
+  /** The name of a bucket for its feeds, `*BUCKET` for its backups, or `*` for those of all. */
   readonly name: string;
   /** The size of the own and the inherited entries. */
   readonly bytes: number;

@@ -31,7 +31,7 @@ export interface JournalDeps {
   /** The time of the current input. */
   readonly now: () => Instant;
   readonly wall: WallTime;
-  readonly logsOf: (bucket: string) => Pick<JournalResult, "logs" | "hasLostLogs">;
+  readonly logsOf: (bucket: string | undefined) => Pick<JournalResult, "logs" | "hasLostLogs">;
   /** Whether the member has no agreed time, and most clocks that it reaches differ from its own. */
   readonly isClockDisputed: () => boolean;
 }
@@ -46,6 +46,8 @@ export class JournalStore {
   readonly all: Map<string, Journal> = new Map();
   /** The own journals that are on, by name. */
   readonly on: Map<string, Journal> = new Map();
+  /** Those of them that backups read, by bucket. That of all buckets has the key undefined. */
+  readonly backups: Map<string | undefined, Journal> = new Map();
   readonly unconfirmed: UnconfirmedPeriod;
   readonly #deps: JournalDeps;
   /** The timer that trims the journals. */

@@ -659,7 +659,7 @@ function createLogs(
     stamp: (now) => node.journals.appender.stampOf(now, now),
     storeHint: (now, rows, target) => node.handoff.storeLocalHint(now, rows, target, now),
     onHeld: (now, held) => node.coordinator.crossPartition.steps.watch(now, held),
-    isBackedUp: () => node.journals.appender.isOn,
+    isBackedUp: () => node.journals.appender.isBackedUp,
     onLogged: (partition, key) => node.tombstoneGc.onHeld(partition, key),
   });
 }

@@ -7,11 +7,14 @@
  * Both are plain values in a bucket that no client can use. Their keys have a hash tag that puts
  * them into the partition of their scope.
  */
-import { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { crc16Preimage } from "../base/hashes/crc16.ts";
 import { blob, key, list, struct, varint, type WireField } from "../codec/schema.ts";
-import { TRANSACTIONS_BUCKET } from "../model/buckets/catalogue.ts";
-import type { Key } from "../model/keys/key.ts";
+import { isReserved, TRANSACTIONS_BUCKET } from "../model/buckets/catalogue.ts";
+import { decodeRecord, encodeRecord } from "../model/causality/record-codec.ts";
+import { CausalRecord } from "../model/causality/record.ts";
+import { registerPayload, registerTime, registerValue } from "../model/causality/register.ts";
+import { bucketOf, type Key } from "../model/keys/key.ts";
 import { slotOfScope } from "../model/ring/scope.ts";
 import { type Partitioner, SLOT_COUNT } from "../model/ring/slot.ts";
 import { type Attempt, SCOPE } from "./cross-partition.ts";
@@ -73,6 +76,29 @@ export function intentKeyOf(partitioner: Partitioner, scope: number): Key {
 
 export function decisionKeyOf(partitioner: Partitioner, partition: number, index: number): Key {
   return `${DECISION_PREFIX}${index}${hashTagOf(partitioner.firstSlotOf(partition))}` as Key;
+}
+
+/**
+ * Returns the rows that a backup of one bucket needs: its own, the decisions, and the intents
+ * without the deltas of other buckets. An intent without deltas still replaces the one before it.
+ */
+export function rowsForBackupOf<Row extends { readonly key: Key; readonly record: Uint8Array }>(
+  bucket: string,
+  rows: readonly Row[],
+): readonly Row[] {
+  return rows
+    .filter(({ key }) => bucketOf(key) === bucket || isReserved(key))
+    .map((row) => {
+      const record = row.key.startsWith(INTENT_PREFIX) ? decodeRecord(row.record) : undefined;
+      if (record === undefined) return row;
+      const dots = record.dots.map((dot) => {
+        const intent = decodeIntent(registerValue(dot));
+        const own = intent?.rows.filter(({ key }) => bucketOf(key) === bucket) ?? [];
+        const value = intent === undefined ? EMPTY_BYTES : encodeIntent({ ...intent, rows: own });
+        return { ...dot, payload: registerPayload(registerTime(dot.payload), value) };
+      });
+      return { ...row, record: encodeRecord(new CausalRecord(record.context, dots)) };
+    });
 }
 
 /** Four checksums belong to each slot. A brace would end the tag early. */

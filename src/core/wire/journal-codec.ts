@@ -7,6 +7,7 @@ import { BUCKET_LENGTH_MAX, checkKey, KEY_BYTES_MAX } from "../model/keys/key.ts
 import type { JournalMessage } from "../journal/messages.ts";
 import {
   ALL_BUCKETS,
+  bucketOfJournal,
   type InheritedJournal,
   type JournalQuery,
   type JournalResult,
@@ -53,8 +54,9 @@ export interface JournalResponse extends JournalResult {
   readonly grantedPrefix: string;
 }
 
-const journal = where(binary(BUCKET_LENGTH_MAX), (name) => {
-  return name === ALL_BUCKETS || checkKey(name, "any") === undefined;
+const journal = where(binary(ALL_BUCKETS.length + BUCKET_LENGTH_MAX), (name) => {
+  const bucket = bucketOfJournal(name);
+  return bucket === undefined || checkKey(bucket, "any") === undefined;
 });
 const duration = inRange(varint, 0, JOURNAL_RETENTION_MS_MAX);
 /** The bound, in the year 2200, leaves room for adding any duration. */

@@ -10,11 +10,13 @@
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
+import { TRANSACTIONS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import { keyspace } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { decodeHintRow } from "../../core/dynamo/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import { NO_CURSOR, type PageLimits, readRowPage } from "../../core/storage/page-reader.ts";
+import { rowsForBackupOf } from "../../core/protocol/transaction-rows.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import {
   NO_SENDER,
@@ -163,6 +165,9 @@ export class BackupStreams {
     }
     const keyspaces =
       bucket === undefined ? undefined : KEY_KINDS.map((kind) => keyspace(bucket, kind));
+    if (bucket !== undefined && host.layout().catalogue.rules(bucket).isLinearizable) {
+      keyspaces?.push(keyspace(TRANSACTIONS_BUCKET, "plain"));
+    }
     const filter = { keyspaces, recordOf: isHinted ? hintedRecordOf : recordBytesOf };
     const page = readRowPage(host.rows, {
       boot: host.generation,
@@ -181,7 +186,7 @@ export class BackupStreams {
     stream.cursor = page.next;
     if (isLast) stream.state = "read";
     return {
-      rows,
+      rows: bucket === undefined ? rows : rowsForBackupOf(bucket, rows),
       next: bytesToBinary(this.#cursors.seal(page.next)),
       isLast,
       isIncomplete: false,

@@ -1,8 +1,8 @@
 /** The grants that each bulk request needs. */
 import {
-  ALL_BUCKETS,
   BACKUP_CONSUMER,
   FROM_NOW,
+  isBackupJournal,
   type JournalQuery,
   WATCH_LEASE_MS,
 } from "../../core/journal/reads.ts";
@@ -10,7 +10,7 @@ import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
-import { CONSUMERS_BUCKET, TRANSACTIONS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 
 /**
  * Returns undefined if the token allows the request. Raw rows bypass quorums and cover all buckets,
@@ -52,9 +52,7 @@ export function checkBulkPermission(
 }
 
 function isOfBackup({ journal, leaseMs, consumer }: JournalQuery): boolean {
-  // An intent has values of any bucket.
-  if (journal === TRANSACTIONS_BUCKET) return true;
-  return journal === ALL_BUCKETS || leaseMs > WATCH_LEASE_MS || consumer === BACKUP_CONSUMER;
+  return isBackupJournal(journal) || leaseMs > WATCH_LEASE_MS || consumer === BACKUP_CONSUMER;
 }
 
 function isReportOnly({ after, leaseMs }: JournalQuery): boolean {

@@ -5,7 +5,7 @@
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 import { backupAgeMs } from "../../core/node/reports/journal-totals.ts";
-import { ALL_BUCKETS } from "../../core/journal/reads.ts";
+import { ALL_BUCKETS, bucketOfJournal } from "../../core/journal/reads.ts";
 import { PROBLEM_CODES } from "../../core/node/reports/problems.ts";
 import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
@@ -246,7 +246,7 @@ const METRICS: Readonly<Record<string, MetricSpec>> = {
       status.journals
         .filter(({ name }) => name !== ALL_BUCKETS)
         .flatMap(({ name, consumers }) =>
-          consumers.map((each): Sample => [seconds(each.lagMs), name, each.name]),
+          consumers.map((each): Sample => [seconds(each.lagMs), bucketOfJournal(name)!, each.name]),
         ),
   },
   gramme_queue_jobs: {

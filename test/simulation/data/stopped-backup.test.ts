@@ -70,7 +70,7 @@ test("status: a lagging consumer is a notice, and the backup of one bucket is na
   sim.runFor(MINUTE_MS);
   assert.equal(statusOf(sim), "healthy, consumer-lagging default/indexer");
   report(sim, ["default", "indexer"]);
-  report(sim, ["orders", BACKUP_CONSUMER]);
+  report(sim, ["*orders", BACKUP_CONSUMER]);
   sim.runFor(MINUTE_MS);
   assert.equal(statusOf(sim), "degraded, backup-stopped orders");
 });

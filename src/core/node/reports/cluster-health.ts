@@ -8,7 +8,7 @@ import { formatCount } from "../../base/format-count.ts";
 import { copysetsOf, majorityCopysets, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
-import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../journal/reads.ts";
+import { BACKUP_CONSUMER, bucketOfJournal } from "../../journal/reads.ts";
 import { laggingConsumers } from "./journal-totals.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import {
@@ -427,13 +427,14 @@ class Assessment {
     const feeds = new Map<string, readonly string[]>();
     for (const name of new Set(running.flatMap((each) => each.journals))) {
       // A base backup reads a majority, so half of an even number of owners is too few.
+      const bucket = bucketOfJournal(name);
       const sets =
-        name === ALL_BUCKETS
+        bucket === undefined
           ? majorityCopysets(layout).map((set) => ({ ...set, copies: set.members.length / 2 }))
-          : levelsOf(running, "w").flatMap((w) => copysetsOf(layout, name, w));
+          : levelsOf(running, "w").flatMap((w) => copysetsOf(layout, bucket, w));
       const needed = neededMembers(sets, missing);
       if (needed.length === 0) continue;
-      if (name !== ALL_BUCKETS) feeds.set(name, needed);
+      if (bucket !== undefined) feeds.set(bucket, needed);
       else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);
     }
     if (feeds.size === 0) return;
@@ -445,7 +446,7 @@ class Assessment {
   #checkConsumers(): void {
     const lagging = laggingConsumers(this.#replicas.running);
     for (const { journal } of lagging.filter(({ name }) => name === BACKUP_CONSUMER)) {
-      const bucket = journal === ALL_BUCKETS ? "" : journal;
+      const bucket = bucketOfJournal(journal) ?? "";
       const message =
         `The continuous backup${bucket && ` of bucket ${bucket}`} has stopped, is stuck, or ` +
         "has no base backup yet, so it cannot restore the latest writes.";

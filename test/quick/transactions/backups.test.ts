@@ -1,0 +1,174 @@
+/** Every moment of a backup has all or none of a transaction across partitions. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bytesToBinary } from "#src/core/base/utf8.ts";
+import type { LogAccept } from "#src/core/commit-log/messages.ts";
+import { decodeEntries } from "#src/core/journal/entry.ts";
+import { WATCH_LEASE_MS } from "#src/core/journal/reads.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import { BACKUP_LEASE_MS, SimulatedBackup } from "../../support/scenarios/simulated-backup.ts";
+import {
+  ASKED_MS,
+  BUCKET,
+  COMMIT_MS,
+  put,
+  type TestScope,
+  type TransactionCluster,
+  transactionCluster,
+} from "../../support/scenarios/transaction-cluster.ts";
+
+const SMALL = { partitions: 16 };
+
+/** Returns the distinct states that the keys pass through. A key without a value is a dash. */
+async function statesOf(backup: SimulatedBackup, ...keys: Key[]): Promise<readonly string[]> {
+  const moments = await backup.moments();
+  const states = moments.map((values) => keys.map((key) => values.get(key) ?? "-").join(""));
+  return states.filter((state, at) => state !== states[at - 1]);
+}
+
+/** Holds the entries without rows, so that only the leader journals the entry before them. */
+function holdEmptyEntries({ hold }: TransactionCluster, { partition }: TestScope) {
+  return hold({
+    kind: "log-accept",
+    where: (message) => {
+      const { entry, partition: own } = message as LogAccept;
+      return own === partition && entry.rows.length === 0;
+    },
+  });
+}
+
+function readJournal({ sim }: TransactionCluster, node: string, journal: string, leaseMs: number) {
+  const query = { author: "", after: 1, bytesMax: 1e6, prefix: "", consumer: "" } as const;
+  const result = sim.node(node).readJournal({ ...query, journal, leaseMs, consumerTime: 0 })!;
+  return decodeEntries(result.entries)!.flatMap(({ rows }) => rows.map(({ key }) => key));
+}
+
+/** Returns whether a transaction can end without an entry after its participant's prepare. */
+function endsWithoutEntry(cluster: TransactionCluster): boolean {
+  const { low, high, commit, sim } = cluster;
+  commit([put(low.key, "0")], { forMs: 3_000 });
+  const entries = holdEmptyEntries(cluster, low);
+  const { result } = commit([put(low.key, "1"), put(high.key, "1")]);
+  entries.release();
+  sim.runFor(1_000);
+  return result === "result";
+}
+
+test("rule X13: a backup without the participant's leader has the intent before the decision", async () => {
+  const { sim, low, high, commit, settle } = transactionCluster(SMALL);
+  const backup = new SimulatedBackup(sim);
+  assert.equal(commit([put(low.key, "1"), put(high.key, "2")]).result, "result");
+  backup.catchUp(low.leader);
+  assert.deepEqual(await statesOf(backup, low.key, high.key), ["--", "12"]);
+  settle();
+});
+
+test("rule X13: a backup without the home's leader has the decision before a finish", async () => {
+  const { sim, low, high, commit, settle } = transactionCluster(SMALL);
+  const backup = new SimulatedBackup(sim);
+  assert.equal(commit([put(low.key, "1"), put(high.key, "2")]).result, "result");
+  backup.catchUp(high.leader);
+  assert.deepEqual(await statesOf(backup, low.key, high.key), ["--", "12"]);
+  settle();
+});
+
+test("rule X13: a participant that asks learns a decision only once it is journaled", async () => {
+  const cluster = transactionCluster(SMALL);
+  const { sim, low, high, commit, holdsOf, settle } = cluster;
+  const backup = new SimulatedBackup(sim);
+  // This term of the home then has a free decision row.
+  commit([put(low.key, "0"), put(high.key, "0")], { forMs: 1_000 });
+  const entries = holdEmptyEntries(cluster, high);
+  assert.equal(commit([put(low.key, "1"), put(high.key, "2")]).result, "result");
+  sim.runFor(ASKED_MS);
+  assert.equal(holdsOf(low).length, 1);
+  entries.release();
+  backup.catchUp(high.leader);
+  assert.deepEqual(await statesOf(backup, low.key, high.key), ["--", "00", "12"]);
+  settle();
+});
+
+test("rule X13: a backup has a finish before the next use of its decision row", async () => {
+  const { sim, low, middle, high, commit, decisionOf, settle } = transactionCluster(SMALL);
+  const backup = new SimulatedBackup(sim);
+  commit([put(middle.key, "0"), put(high.key, "0")]);
+  commit([put(low.key, "1"), put(high.key, "1")], { forMs: COMMIT_MS / 2 });
+  assert.equal(commit([put(middle.key, "2"), put(high.key, "2")]).result, "result");
+  assert.deepEqual(decisionOf(high)?.scopes, [middle.scope]);
+  backup.catchUp(low.leader);
+  const states = await statesOf(backup, low.key, middle.key, high.key);
+  assert.deepEqual(states, ["---", "-00", "101", "122"]);
+  settle();
+});
+
+test("rule X13: a sole voter responds to a prepare only once its journal entry is durable", async () => {
+  const cluster = transactionCluster({ ...SMALL, replicas: 1 });
+  const { sim, low, high, commit, holdResponses, settle } = cluster;
+  const backup = new SimulatedBackup(sim);
+  commit([put(low.key, "0"), put(high.key, "0")], { forMs: 1_000 });
+  sim.node(low.leader).slowDisk(50);
+  const responses = holdResponses("prepare");
+  const open = commit([put(low.key, "1"), put(high.key, "2")], { forMs: 0 });
+  assert.ok(sim.runUntil(() => responses.messages.length > 0, { within: 1_000 }));
+  responses.release();
+  assert.equal(open.result, "result");
+  sim.node(low.leader).crash({ crashScope: "machine" });
+  sim.node(low.leader).restart();
+  sim.runFor(5_000);
+  backup.catchUp();
+  assert.deepEqual(await statesOf(backup, low.key, high.key), ["--", "00", "12"]);
+  settle();
+});
+
+test("rule X13: a step waits for the journals if a backup reads only its followers", () => {
+  const cluster = transactionCluster(SMALL);
+  for (const node of cluster.sim.members.filter((id) => id !== cluster.low.leader)) {
+    readJournal(cluster, node, `*${BUCKET}`, BACKUP_LEASE_MS);
+  }
+  assert.equal(endsWithoutEntry(cluster), false);
+});
+
+test("backups: the steps wait after a restart too, and no longer once the lease has ended", () => {
+  const cluster = transactionCluster(SMALL);
+  const { sim } = cluster;
+  for (const node of sim.members) readJournal(cluster, node, "*", 15_000);
+  sim.runFor(100);
+  for (const node of sim.members) sim.node(node).crash();
+  for (const node of sim.members) sim.node(node).restart();
+  sim.runFor(4_000);
+  assert.equal(endsWithoutEntry(cluster), false);
+  sim.runFor(12_000);
+  assert.equal(endsWithoutEntry(cluster), true);
+});
+
+test("backups: a change feed delays no step, and has no intents or decisions", () => {
+  const cluster = transactionCluster(SMALL);
+  const { sim, low, high } = cluster;
+  const read = (journal: string): readonly Key[] =>
+    sim.members.flatMap((node) => readJournal(cluster, node, journal, WATCH_LEASE_MS));
+  for (const journal of [BUCKET, "_transactions"]) read(journal);
+  assert.equal(endsWithoutEntry(cluster), true);
+  read("*");
+  assert.equal(endsWithoutEntry(cluster), false);
+  read(BUCKET);
+  sim.runFor(100);
+  assert.deepEqual(new Set(read(BUCKET)), new Set([low.key, high.key]));
+  assert.deepEqual(read("_transactions"), []);
+});
+
+test("backups: that of one bucket has whole transactions, and nothing of other buckets", async () => {
+  const { sim, low, middle, high, commit, settle } = transactionCluster(SMALL);
+  const backup = new SimulatedBackup(sim, BUCKET);
+  const others = [low, middle, high].map(({ keyOf }) => put(keyOf("secret", "other"), "secret"));
+  assert.equal(commit([put(low.key, "1"), put(middle.key, "2"), ...others]).result, "result");
+  assert.equal(commit(others).result, "result");
+  backup.catchUp();
+  assert.deepEqual(await statesOf(backup, low.key, middle.key), ["--", "12"]);
+  const rows = [...backup.rows.values()];
+  assert.deepEqual(
+    new Set(rows.map(({ key }) => bucketOf(key))),
+    new Set(["_transactions", BUCKET]),
+  );
+  assert.ok(rows.every(({ record }) => !/secret|other/.test(bytesToBinary(record))));
+  settle();
+});
