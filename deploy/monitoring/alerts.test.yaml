@@ -627,6 +627,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="keys-held"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="keys-held"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeKeysHeld, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeKeysHeld
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Transactions across partitions cannot finish, and hold some keys.
+              runbook: docs/reference/alerts.md#grammekeysheld
+
+  - interval: 1m
+    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="keys-damaged"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="keys-damaged"}

@@ -106,6 +106,14 @@ groups:
           summary: "More than 1% of the requests on {{ $labels.instance }} fail."
           runbook: docs/reference/alerts.md#grammerequestsfailing
 
+      - alert: GrammeKeysHeld
+        expr: max by (namespace, job) (gramme_problems{code="keys-held"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Transactions across partitions cannot finish, and hold some keys."
+          runbook: docs/reference/alerts.md#grammekeysheld
+
       - alert: GrammeMostRequestsFailing
         expr: max by (namespace, job) (gramme_problems{code="requests-failing"}) > 0
         for: 1m

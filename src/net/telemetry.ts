@@ -46,6 +46,9 @@ export function recordSpan(node: string, finished: RequestFinished): void {
     "gramme.outcome": outcome,
     "gramme.needed": needed,
     "gramme.forwarded": isForwarded,
+    "gramme.scopes": finished.scopes,
+    "gramme.prepare_ms": finished.prepareMs,
+    "gramme.hold_ms": finished.holdMs,
   };
   const endedAt = performance.now();
   const options = { kind: api.SpanKind.SERVER, startTime: endedAt - elapsedMs, attributes };

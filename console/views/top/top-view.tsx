@@ -35,7 +35,12 @@ const SLOW_COLUMNS: readonly Column<SlowRequest>[] = [
   { header: "Time", cell: ({ time }) => <span class="muted">{formatTime(time)}</span> },
   {
     header: "Request",
-    cell: ({ client, operation }) => client.command?.toUpperCase() ?? operation,
+    cell: ({ client, operation, scopes }) => (
+      <>
+        {client.command?.toUpperCase() ?? operation}
+        {scopes > 0 && <div class="muted">across {scopes} scopes</div>}
+      </>
+    ),
   },
   ...KEY_COLUMNS,
   { header: "Took", isNumeric: true, cell: ({ elapsedMs }) => `${Math.round(elapsedMs)} ms` },

@@ -2,6 +2,7 @@
 import { nodeName } from "../../core/model/node-id.ts";
 import {
   formatClient,
+  formatScopes,
   formatTimeSpent,
   type TopReport,
 } from "../../core/node/reports/top-report.ts";
@@ -51,7 +52,8 @@ function slowRequests(report: TopReport): string {
     head: ["SLOW REQUEST", "BUCKET", "AGE", "TOOK", "OUTCOME", "CLIENT", "TIME SPENT"],
     right: ["AGE", "TOOK"],
     rows: report.slowRequests.map((request) => [
-      `${request.client.command?.toUpperCase() ?? request.operation} ${request.key}`,
+      `${request.client.command?.toUpperCase() ?? request.operation} ${request.key}` +
+        formatScopes(request.scopes),
       request.bucket,
       formatDuration(Math.max(0, Date.now() - request.time)),
       `${Math.round(request.elapsedMs)} ms`,

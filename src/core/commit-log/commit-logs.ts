@@ -39,6 +39,7 @@ import { isReserved } from "../model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
+import type { HeldScope } from "../plans/held-scopes.ts";
 import { PROPOSER_ID_LIMIT } from "../protocol/ballot.ts";
 import type { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
@@ -269,6 +270,17 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     if (this.#env.acceptor.holds(partition, key)) return true;
     // Rule X11: The delta rests on the present row, and may extend its TTL.
     return this.#intents.mayWrite(partition, key);
+  }
+
+  /** Whether this node's log lists a hold of the scope, or has a delta of its intent. */
+  mayHold(partition: number, scope: number, intentKey: Key): boolean {
+    const listed = this.#env.store.log(partition).tail?.entry.holds ?? [];
+    return listed.some((hold) => hold.scope === scope) || this.holds(partition, intentKey);
+  }
+
+  /** Returns the holds of the logs that this node leads. */
+  heldScopes(): readonly HeldScope[] {
+    return [...this.#leaders.values()].flatMap(({ term }) => [...(term?.holds.all ?? [])]);
   }
 
   /** Whether any log of this node has a delta of the bucket, or lists an intent with one. */

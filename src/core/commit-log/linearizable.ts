@@ -220,7 +220,16 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #awaitRelease(now: Instant, held: HeldScope): void {
     const waitedMs = now - (this.#heldSince ??= now);
     const isLate = waitedMs >= HOLD_MS.part && stepOf(this.admitted.request) !== undefined;
-    if (!isLate && now < held.since + HOLD_MS.stuck) return this.keys.awaitHold(now, held.waiters);
+    if (!isLate && now < held.since + HOLD_MS.stuck) {
+      const { deadline } = this;
+      this.env.deadlines.set(deadline, Math.min(deadline.dueMs, this.#deadlineAt));
+      this.admitted.timer.begin(now, "hold");
+      return this.keys.awaitHold(now, held.waiters);
+    }
+    this.#failHeld(now);
+  }
+
+  #failHeld(now: Instant): void {
     const detail =
       `node ${this.env.self} ${KEYS_BUSY_DETAIL}, because a transaction across partitions holds ` +
       "their slot or group; nothing was written, so retry, or see gramme status";
@@ -598,7 +607,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /**
    * A new write that has not been sent fails before its timeout. The refusal then reaches a
-   * forwarder or a client in time, whose own timeout would leave the outcome unknown.
+   * forwarder or a client in time, whose own timeout would leave the outcome unknown. So does a
+   * request that waits for a hold, or its forwarder would take this node for unresponsive.
    *
    * The slices of a large plan do not count, or a busy node would start it over and over. If its
    * caller resends the call meanwhile, that request waits for the plan, and then finds its reply.
@@ -606,8 +616,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   get #deadlineAt(): Instant {
     const { request, runsAt, deadlineAt } = this.admitted;
     const isNew = request.call?.isResent === false && !this.#mayHaveWritten;
+    const isEarly = isNew || this.#heldSince !== undefined;
     const computedMs = this.#keys?.computedMs ?? 0;
-    return computedMs + (isNew ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt);
+    return computedMs + (isEarly ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt);
   }
 
   onDeadline(now: Instant): void {
@@ -639,6 +650,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       const detail = "the write was sent, but no majority of the replicas confirmed it in time";
       return this.finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
     }
+    if (this.#heldSince !== undefined) return this.#failHeld(now);
     // Until it is proposed, a program runs or waits for earlier ones, which needs no votes.
     const isInProgram = request.operation === "transaction" && this.#phase === "preparing";
     const keys = this.#keys;

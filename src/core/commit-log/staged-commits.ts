@@ -9,7 +9,7 @@ import { encodeRecord } from "../model/causality/record-codec.ts";
 import { ENDED_MS, keyExpiryOf } from "../model/causality/register.ts";
 import { headerKeyOf, type Key } from "../model/keys/key.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
-import type { ClientRequest } from "../protocol/requests.ts";
+import { type ClientRequest, resolvesHold } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { encodeResult, type LogRow } from "../journal/written-row.ts";
@@ -60,8 +60,9 @@ export class StagedCommits {
     const { groupSizes } = this;
     const onlyDeletes = mayUseReserve ?? (command === undefined || changes.every(isDelete));
     const bytes = this.bytes + deltaBytes(rows);
+    // The leader that has accepted an intent may have had a higher limit than that of its finish.
     const problem =
-      checkSize(env, bytes) ??
+      (command && resolvesHold(command) ? undefined : checkSize(env, bytes)) ??
       (!onlyDeletes && env.logs.isFull(now, this.#partition) ? noSpace(env) : undefined);
     if (problem !== undefined) return problem;
     const room = command && env.sizeLimits.ofWrite(command)?.reserve(command, this.#partition);

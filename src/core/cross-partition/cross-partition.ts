@@ -18,9 +18,10 @@ import { type ClientRequest, stepOf } from "../protocol/requests.ts";
 import { type AdmittedRequest, emptyReceipt } from "../quorum/operation.ts";
 import { DecisionRows } from "./decision-rows.ts";
 import { bodyOf, type DividedBatch, HomePlan, type Homes } from "./home.ts";
+import { orphanPlan } from "./orphaned-intents.ts";
 import { resultOf, valueOf } from "./part-plan.ts";
 import { FinishPlan, PreparePlan } from "./participant.ts";
-import { CommitSteps, type StepEnv } from "./steps.ts";
+import { CommitSteps, NO_ATTEMPT, type StepEnv } from "./steps.ts";
 
 export interface DividedRequest extends AdmittedRequest {
   /** Set at a home. */
@@ -70,6 +71,7 @@ export class CrossPartition implements Homes {
       case "ask":
         return this.#askPlan(step);
       default:
+        if (step.attempt === NO_ATTEMPT) return orphanPlan(this.env, admitted, step.scope);
         return new FinishPlan(this.env, admitted, step);
     }
   }

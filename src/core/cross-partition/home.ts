@@ -109,6 +109,7 @@ export class HomePlan implements Plan {
     this.#batch = batch;
     this.#part = new PartPlan(homes.env, admitted);
     this.#id = admitted.id;
+    admitted.timer.onDivided(batch.others.length + 1);
   }
 
   reads(now: Instant, write: PlannedWrite): Reads {
@@ -137,6 +138,7 @@ export class HomePlan implements Plan {
     if (phase === "ended") return;
     this.#phase = "ended";
     this.#homes.open.delete(this.#id);
+    this.#report(phase, outcome);
     this.#homes.env.logs.defer((at) => this.waiters.release(at));
     const attempt = this.#attempt;
     if (attempt === undefined) return;
@@ -157,13 +159,17 @@ export class HomePlan implements Plan {
     // A second attempt would find the scopes held, and its failure would settle the call.
     const earlier =
       call?.isResent && [...open.values()].find((each) => isSameCall(call, each.call));
-    if (earlier) return void write.keys.awaitHold(now, earlier.waiters);
+    if (earlier) {
+      write.keys.awaitHold(now, earlier.waiters);
+      return undefined;
+    }
     const refusal = this.#part.batch.precheck(now, write);
     if (refusal !== undefined) return this.#inBatch(refusal, this.#batch.own);
     const { partition } = write.admitted.rowId;
     this.#phase = "preparing";
     this.#term = env.logs.termOf(partition)!;
     open.set(this.#id, this);
+    write.admitted.timer.begin(now, "prepare");
     const rows = (this.#rows = this.#homes.rowsOf(this.#term, partition));
     rows.take(now, (at, decisionKey) => {
       if (decisionKey === undefined) return this.#fail(at, write, unreached());
@@ -186,10 +192,10 @@ export class HomePlan implements Plan {
     const { steps } = this.#homes;
     const [attempt, { scope }] = [this.#attempt!, part];
     const body = bodyOf(this.#batch.whole, part, { kind: "prepare", ...attempt, scope });
-    const { ttlMs, traceparent } = write.admitted.request;
+    const { ttlMs } = write.admitted.request;
     const timeoutMs = Math.max(1, Math.floor(write.keys.deadlineAt - now));
     this.#scopes.push(scope);
-    steps.send(batchKeysOf(part)[0]!, body, { timeoutMs, ttlMs, traceparent }, (at, outcome) => {
+    steps.send(batchKeysOf(part)[0]!, body, { timeoutMs, ttlMs }, (at, outcome) => {
       // The drop of an attempt that has ended may have overtaken this prepare.
       if (this.#phase === "ended") return steps.finish(at, "drop", attempt, [scope]);
       // Rule X4: A second prepare could arrive after the finish, and would be applied again.
@@ -247,6 +253,16 @@ export class HomePlan implements Plan {
       if (isJournaled) this.#homes.steps.finish(at, "apply", attempt, this.#scopes, giveBack);
       else giveBack(at, false);
     });
+  }
+
+  /** A plan that has not begun is no attempt, unless its own checks have failed. */
+  #report(phase: string, outcome: Outcome | undefined): void {
+    const isConflict = outcome?.kind === "failed" && outcome.code === "CONFLICT";
+    if (phase === "new" && !isConflict) return;
+    const failure = phase === "proposed" ? "unknown" : isConflict ? "conflict" : "aborted";
+    const result = outcome?.kind === "result" ? "committed" : failure;
+    const scopes = this.#batch.others.length + 1;
+    this.#homes.env.effects.emit({ kind: "attempt-ended", result, scopes });
   }
 
   /** The fencing token of a participant's key is that of the prepare, which is in its own log. */

@@ -7,8 +7,9 @@ import { BatchPlan } from "../plans/batch-plan.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { damagedRow, nextDotOf } from "../plans/local-rows.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
+import type { PreparedRow } from "../plans/prepared-key.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
-import { valueDelta } from "../plans/value-plan.ts";
+import { tombstoneOf, valueDelta } from "../plans/value-plan.ts";
 import type { CoreReceipt, Failed, ResultOutcome } from "../protocol/outcomes.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { type AdmittedRequest, emptyReceipt } from "../quorum/operation.ts";
@@ -35,8 +36,9 @@ export class PartPlan {
     const { env, admitted } = write;
     const planned = this.whole.run(now, write);
     if (planned === undefined || planned.kind === "failed") return planned;
-    if (planned.kind !== "commit")
+    if (planned.kind !== "commit") {
       return { changes: [], result: (planned as ResultOutcome).result };
+    }
     const done = planned.onQuorum(emptyReceipt(env, admitted), { admitted, failed: 0 });
     return { changes: planned.changes, result: (done as ResultOutcome).result };
   }
@@ -54,6 +56,12 @@ export function commitOf(changes: readonly RowChange[], result: Uint8Array): Com
 export function valueOf({ env, keys }: PlannedWrite, key: Key): Uint8Array | Failed {
   const row = keys.row(key);
   return row === DAMAGED ? damagedRow(env) : (siblingsOf(row.record, 0)[0]?.value ?? EMPTY_BYTES);
+}
+
+/** Returns the change that deletes an intent, which `valueOf` has read. */
+export function deletionOf({ keys }: PlannedWrite, key: Key): RowChange {
+  const { record } = keys.row(key) as PreparedRow;
+  return { key, delta: tombstoneOf(record, record.context, 0).delta, isMinted: false };
 }
 
 /** Returns the change that replaces the content of a prepared intent or decision row. */

@@ -15,15 +15,13 @@ import { scopeOf } from "../model/ring/scope.ts";
 import { HeldScope } from "../plans/held-scopes.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, type Reads } from "../plans/prepare.ts";
-import type { PreparedRow } from "../plans/prepared-key.ts";
-import { tombstoneOf } from "../plans/value-plan.ts";
 import { type AtomicBatch, batchKeysOf } from "../protocol/atomic-batch.ts";
 import { PART_BYTES_MAX, type PeerStep } from "../protocol/cross-partition.ts";
 import { decodeIntent, encodeIntent, intentKeyOf } from "../protocol/transaction-rows.ts";
 import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { type AdmittedRequest, emptyReceipt } from "../quorum/operation.ts";
-import { commitOf, PartPlan, putOf, resultOf, valueOf } from "./part-plan.ts";
+import { commitOf, deletionOf, PartPlan, putOf, resultOf, valueOf } from "./part-plan.ts";
 
 /** A delta also has its versions and timestamps. This allows for those of a full batch. */
 const INTENT_BYTES_MAX = PART_BYTES_MAX + 256 * 1024;
@@ -136,7 +134,7 @@ export class FinishPlan implements Plan {
     if (held === undefined) return resultOf(EMPTY_BYTES, emptyReceipt(write.env, write.admitted));
     const applied = held.hold.buckets.length === 0 ? undefined : this.#changesOf(write, held);
     if (applied !== undefined && "kind" in applied) return applied;
-    const changes = applied === undefined ? [] : [...applied, this.#removalOf(write)];
+    const changes = applied === undefined ? [] : [...applied, deletionOf(write, this.#intentKey)];
     // Rule X12: Every request of the scope waits for the finish, so it also runs on a full disk.
     const mayUseReserve = true;
     return {
@@ -171,12 +169,6 @@ export class FinishPlan implements Plan {
       const delta = decodeRecord(Uint8Array.from(bytes));
       return delta === undefined ? [] : [{ key, delta, isMinted: false }];
     }));
-  }
-
-  #removalOf({ keys }: PlannedWrite): RowChange {
-    const key = this.#intentKey;
-    const { record } = keys.row(key) as PreparedRow;
-    return { key, delta: tombstoneOf(record, record.context, 0).delta, isMinted: false };
   }
 }
 

@@ -40,7 +40,7 @@ export class CommitSteps {
   send(
     key: Key,
     body: AtomicBatch,
-    options: Partial<Pick<ClientRequest, "timeoutMs" | "ttlMs" | "traceparent">>,
+    options: Partial<Pick<ClientRequest, "timeoutMs" | "ttlMs">>,
     done: Done<ResultOutcome | Failed>,
   ): void {
     const env = this.#env;
@@ -88,7 +88,7 @@ export class CommitSteps {
 
   /** Finishes a hold of this node without its home's finish, if it is inherited or lasts long. */
   watch(now: Instant, held: HeldScope): void {
-    const { deadlines } = this.#env;
+    const { deadlines, effects } = this.#env;
     const { hold, waiters } = held;
     let isResolving = false;
     const onDecision: Done<Decision | Failed> = (at, decision) => {
@@ -96,7 +96,10 @@ export class CommitSteps {
       // Rule X6: The row keeps a decision until its participants have finished, so any other
       // content means that the attempt has not committed.
       const kind = decision.attempt === hold.attempt ? "apply" : "drop";
-      this.finish(at, kind, hold, [hold.scope], () => (isResolving = false));
+      this.finish(at, kind, hold, [hold.scope], (_, isFinished) => {
+        isResolving = false;
+        if (isFinished) effects.emit({ kind: "hold-resolved", finish: kind });
+      });
     };
     const deadline: Deadline = new Deadline({
       onDeadline: (at) => {

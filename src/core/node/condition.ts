@@ -34,6 +34,14 @@ export type RowDamage = readonly [
   quorums: "linearizable" | "strict" | "sloppy",
 ];
 
+/** A scope that has been held for so long that its requests fail. `home` is a partition. */
+export type StuckHold = readonly [
+  scope: number,
+  home: number,
+  heldMs: number,
+  writtenBuckets: readonly string[],
+];
+
 /** The fields that the core knows. */
 export interface CoreCondition {
   readonly id: string;
@@ -72,6 +80,11 @@ export interface CoreCondition {
   readonly recoveringLogs: readonly number[];
   /** Whether most owners of one of those partitions have lost its log. */
   readonly hasLostLogs: boolean;
+  /**
+   * The stuck holds in the commit logs that the member leads.
+   * @maxItems UNLIMITED
+   */
+  readonly stuckHolds: readonly StuckHold[];
   /** The hints that are blocked, or are too many to be routine. */
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
   /** The journals that are on. They are listed only while a member is disconnected. */
@@ -136,6 +149,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   usesLogs: false,
   recoveringLogs: [],
   hasLostLogs: false,
+  stuckHolds: [],
   hintBacklogs: [],
   journals: [],
   consumers: [],

@@ -12,6 +12,9 @@ import { partitionsWhere } from "./quorums.ts";
 import { consumerStates } from "./reports/journal-totals.ts";
 import type { Subsystems } from "./subsystems.ts";
 
+/** After the failure of one node, its holds end within this time, and clients retry until then. */
+const STUCK_HOLD_MS = 3_000;
+
 /** Returns what the node can do right now. */
 export function conditionOf(node: Subsystems, now: Instant, isStarted: boolean): CoreCondition {
   const { id, layout } = node;
@@ -47,6 +50,12 @@ export function conditionOf(node: Subsystems, now: Instant, isStarted: boolean):
     usesLogs: recovery.usesLogs,
     recoveringLogs: recovery.lost(),
     hasLostLogs: recovery.needsForce,
+    stuckHolds: node.logs
+      .heldScopes()
+      .filter(({ since }) => now >= since + STUCK_HOLD_MS)
+      .map(({ hold: { scope, decisionKey, buckets }, since }) => {
+        return [scope, layout.partitioner.of(decisionKey), Math.floor(now - since), buckets];
+      }),
     hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
     replacements: isStarted ? node.layouts.replacements(now) : [],
     journals: disconnected.length === 0 ? [] : node.journals.activation.inUse(),

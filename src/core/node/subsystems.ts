@@ -18,6 +18,8 @@ import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.t
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import { callOf } from "../commands/command.ts";
 import { CHECK_MARKER } from "../commands/keys.ts";
+import { OrphanedIntents } from "../cross-partition/orphaned-intents.ts";
+import { isReserved } from "../model/buckets/catalogue.ts";
 import { CommitLogs } from "../commit-log/commit-logs.ts";
 import { partitionRoot } from "../commit-log/agreement.ts";
 import { PendingRows } from "../commit-log/pending-rows.ts";
@@ -144,6 +146,7 @@ export class Subsystems {
   readonly handoff: Handoff;
   readonly replicaHandler: ReplicaHandler;
   readonly coordinator: Coordinator;
+  readonly orphanedIntents: OrphanedIntents;
   readonly load: LoadMonitor;
   /** The subsystems that have hooks, in the order in which those are called. */
   readonly hooks: readonly Subsystem[];
@@ -199,6 +202,8 @@ export class Subsystems {
     this.handoff = createHandoff(this, this.journals, pushes);
     this.replicaHandler = createReplicaHandler(this, this.replica, this.handoff, this.indexes);
     this.coordinator = createCoordinator(this, pending);
+    const { steps } = this.coordinator.crossPartition;
+    this.orphanedIntents = new OrphanedIntents(this.coordinator, steps, given.rows);
     this.load = createLoadMonitor(this, this.coordinator);
 
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
@@ -213,6 +218,7 @@ export class Subsystems {
       this.layouts,
       this.logs,
       this.coordinator,
+      this.orphanedIntents,
       this.handoff,
       this.antiEntropy,
       this.tombstoneGc,
@@ -527,6 +533,7 @@ function createReplica(
         node.antiEntropy.onChanged(node.now, partition, key);
       }
       if (after !== before) node.keyWatches.onWritten(key);
+      if (isReserved(key)) node.orphanedIntents.schedule(node.now, partition);
     },
     onOwnWrite: (key, before, after) => {
       if (!node.layout.catalogue.notifies("x")) return;

@@ -6,6 +6,7 @@ import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/keys/key.ts";
 import type { NodeId } from "../model/node-id.ts";
 import type { FailureCode } from "./outcomes.ts";
+import type { TransactionTiming } from "./request-timing.ts";
 import type { OperationKind } from "./requests.ts";
 
 /** The reason why a replica allocated a new actor epoch for a key. See `replica/replica.ts`. */
@@ -91,9 +92,21 @@ export type ReplicationEvent =
       readonly key: Key;
       readonly program: Uint8Array;
     }
+  /** The home of a transaction across partitions is done with one attempt. */
+  | {
+      readonly kind: "attempt-ended";
+      readonly result: (typeof ATTEMPT_RESULTS)[number];
+      readonly scopes: number;
+    }
+  /** A participant has asked for the decision, and has then ended its hold. */
+  | { readonly kind: "hold-resolved"; readonly finish: "apply" | "drop" }
   | RequestFinished;
 
-export interface RequestFinished {
+/** An attempt that only reads commits too. An unknown one has proposed its decision. */
+export const ATTEMPT_RESULTS = ["committed", "conflict", "aborted", "unknown"] as const;
+
+/** It has the fields of `TransactionTiming` only if the request has met such a transaction. */
+export interface RequestFinished extends Partial<TransactionTiming> {
   readonly kind: "request-finished";
   readonly operation: OperationKind;
   readonly key: Key;

@@ -105,6 +105,11 @@ export function stepOf({ operation, body }: ClientRequest): CommitStep | undefin
   return operation === "batch" ? body.step : undefined;
 }
 
+/** Whether a node has made the request for a transaction, so that no client waits for it. */
+export function isPeerStep(request: ClientRequest): boolean {
+  return (stepOf(request)?.kind ?? "decide") !== "decide";
+}
+
 /** Whether the request is a finish, or the question that leads to one. Neither has a part. */
 export function resolvesHold(request: ClientRequest): boolean {
   const kind = stepOf(request)?.kind;

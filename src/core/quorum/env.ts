@@ -24,6 +24,7 @@ import type { LocalPage } from "../protocol/range-page.ts";
 import type { RangeQuery } from "../protocol/range.ts";
 import type { Failed } from "../protocol/outcomes.ts";
 import type { IndexLookup } from "../protocol/messages.ts";
+import type { RequestTiming } from "../protocol/request-timing.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { DAMAGED } from "../storage/engine.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
@@ -279,7 +280,7 @@ export interface CoordinatorEnv extends TimerEnv {
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
-  onResponded(now: Instant, request: RequestSpan): void;
+  onResponded(now: Instant, request: RequestSpan, timing: RequestTiming): void;
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
   /** Whether other nodes may have a newer layout than this node. */

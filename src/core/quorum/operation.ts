@@ -13,6 +13,7 @@ import type { Instant } from "../base/instant.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import { sealContext } from "../model/causality/sealed-context.ts";
 import type { NodeId } from "../model/node-id.ts";
+import type { RequestFinished } from "../protocol/events.ts";
 import {
   type ForwarderDigest,
   type RejectReason,
@@ -27,7 +28,8 @@ import {
   failed,
   type Outcome,
 } from "../protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly } from "../protocol/requests.ts";
+import { hasTransactionTiming } from "../protocol/request-timing.ts";
+import { type ClientRequest, isPeerStep, isReadOnly } from "../protocol/requests.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
 import type { CoordinatorEnv, HeldKeys, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
@@ -288,13 +290,13 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.#hasResponded = true;
     const { forwarder, request, onOutcome, timer } = this.admitted;
     const { effects } = this.env;
-    this.env.onResponded(now, this.span);
+    this.#accountWait(now);
+    this.env.onResponded(now, this.span, timer.timing);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
-    this.#report(now, request, outcome);
+    if (!isPeerStep(request)) this.#report(now, request, outcome);
     const later = laterOutcomesOf(outcome);
     const count = Math.min(later.length, request.later.length);
     for (let at = 0; at < count; at++) this.#report(now, request.later[at]!, later[at]!);
-    this.#accountWait(now);
     if (forwarder === undefined) effects.reply(request.id, outcome, timer.timing);
     else effects.send(forwarder, forwardResponse(request.id, this.#marked(outcome), timer.timing));
   }
@@ -311,8 +313,8 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   }
 
   #report(now: Instant, { operation, key }: ClientRequest, outcome: Outcome): void {
-    const { request, startedAt, replicas } = this.admitted;
-    this.env.effects.emit({
+    const { request, startedAt, replicas, timer } = this.admitted;
+    const event: RequestFinished = {
       kind: "request-finished",
       operation,
       key,
@@ -322,7 +324,10 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
       replicaCount: replicas.length,
       isForwarded: this.isForwarded,
       traceparent: request.traceparent,
-    });
+    };
+    const { scopes, prepareMs, holdMs } = timer.timing;
+    const hasMore = hasTransactionTiming(timer.timing);
+    this.env.effects.emit(hasMore ? { ...event, scopes, prepareMs, holdMs } : event);
   }
 
   #accountWait(now: Instant): void {

@@ -10,7 +10,7 @@ import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { NO_WAITS, type RequestTiming, totalMsOf } from "../protocol/request-timing.ts";
 
-type Wait = "queue" | "script" | "replicas" | "forward";
+type Wait = "queue" | "script" | "replicas" | "forward" | "prepare" | "hold";
 type Timing = { -readonly [Part in keyof RequestTiming]: RequestTiming[Part] };
 
 export interface TimerEnv {
@@ -47,7 +47,13 @@ export class RequestTimer {
     if (this.#wait === "queue") timing.queueMs += ms;
     else if (this.#wait === "script") timing.scriptMs += ms;
     else if (this.#wait === "forward") timing.forwardMs += ms;
+    else if (this.#wait === "prepare") timing.prepareMs += ms;
+    else if (this.#wait === "hold") timing.holdMs += ms;
     else this.#addQuorumWait(timing, ms, overdue);
+  }
+
+  onDivided(scopes: number): void {
+    this.#change().scopes = scopes;
   }
 
   onForwarded(to: NodeId): void {
@@ -62,14 +68,28 @@ export class RequestTimer {
     timing.queueMs += theirs.queueMs;
     timing.scriptMs += theirs.scriptMs;
     timing.diskMs += theirs.diskMs;
+    timing.prepareMs += theirs.prepareMs;
+    timing.holdMs += theirs.holdMs;
+    timing.scopes ||= theirs.scopes;
     this.#addReplicaWait(timing, theirs.replicaMs, theirs.replicas);
   }
 
   /** Returns a copy to change, because a response may already have the current timing. */
   #change(): Timing {
     const { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo } = this.timing;
-    const timing = { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo };
-    return (this.timing = timing);
+    const { scopes, prepareMs, holdMs } = this.timing;
+    return (this.timing = {
+      queueMs,
+      scriptMs,
+      diskMs,
+      replicaMs,
+      replicas,
+      forwardMs,
+      forwardedTo,
+      scopes,
+      prepareMs,
+      holdMs,
+    });
   }
 
   #addQuorumWait(timing: Timing, ms: number, overdue: readonly NodeId[]): void {

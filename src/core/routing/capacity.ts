@@ -4,6 +4,8 @@ import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
+import { hasTransactionTiming, type RequestTiming } from "../protocol/request-timing.ts";
+import { resolvesHold } from "../protocol/requests.ts";
 import type { RequestSpan } from "../quorum/env.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 
@@ -70,17 +72,25 @@ export class Capacity {
     this.#limit.setMax(this.#config.inFlightMax);
   }
 
-  /** Each command of a run counts as a request, because it takes as much work. */
-  onAdmitted({ laterCount = 0, bytes }: RequestSpan): void {
+  /**
+   * Each command of a run counts as a request, because it takes as much work. A step that resolves
+   * a hold does not count, or the questions to a home that is down would keep out other requests.
+   */
+  onAdmitted({ request, laterCount = 0, bytes }: RequestSpan): void {
+    if (resolvesHold(request)) return;
     this.#limit.onAdmitted((this.#inFlight += 1 + laterCount));
     this.#inFlightBytes += bytes;
   }
 
-  onResponded(now: Instant, { laterCount = 0, runsAt, deadlineAt, bytes }: RequestSpan): void {
+  onResponded(now: Instant, span: RequestSpan, timing: RequestTiming): void {
+    const { request, laterCount = 0, runsAt, deadlineAt, bytes } = span;
+    if (resolvesHold(request)) return;
     this.#inFlight -= 1 + laterCount;
     this.#inFlightBytes -= bytes;
     // An immediate rejection is not a latency sample, and neither is the wait in a write stall.
-    if (now > runsAt) this.#limit.onCompleted(now, now - runsAt, deadlineAt - runsAt);
+    // A wait for a hold or for participants says nothing about the load of this node either.
+    const isSample = now > runsAt && !hasTransactionTiming(timing);
+    if (isSample) this.#limit.onCompleted(now, now - runsAt, deadlineAt - runsAt);
     assert(
       this.#inFlight >= 0 && this.#inFlightBytes >= 0,
       "the coordinator has counted more responses than requests",

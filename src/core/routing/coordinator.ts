@@ -35,10 +35,11 @@ import {
   type ForwardResponse,
 } from "../protocol/messages.ts";
 import { type Failed, failed, type LocalValue } from "../protocol/outcomes.ts";
-import { NO_WAITS } from "../protocol/request-timing.ts";
+import { NO_WAITS, type RequestTiming } from "../protocol/request-timing.ts";
 import {
   type ClientRequest,
   commandRequest,
+  isPeerStep,
   isReadOnly,
   stepOf,
   withCallId,
@@ -529,13 +530,13 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     this.#openBytes -= operation.admitted.bytes;
   }
 
-  onResponded(now: Instant, request: RequestSpan): void {
-    this.capacity.onResponded(now, request);
+  onResponded(now: Instant, request: RequestSpan, timing: RequestTiming): void {
+    this.capacity.onResponded(now, request, timing);
   }
 
   #fail(now: Instant, admitted: AdmittedRequest, failure: Failed): void {
     const outcome = failureFor(admitted, failure);
-    this.onResponded(now, admitted);
+    this.onResponded(now, admitted, admitted.timer.timing);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
   }
@@ -547,17 +548,19 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     timing = NO_WAITS,
   ): void {
     const { operation, key, traceparent } = request;
-    this.effects.emit({
-      kind: "request-finished",
-      operation,
-      key,
-      outcome: outcome.code,
-      elapsedMs: 0,
-      needed: 0,
-      replicaCount: 0,
-      isForwarded: false,
-      traceparent,
-    });
+    if (forwarder === undefined || !isPeerStep(request)) {
+      this.effects.emit({
+        kind: "request-finished",
+        operation,
+        key,
+        outcome: outcome.code,
+        elapsedMs: 0,
+        needed: 0,
+        replicaCount: 0,
+        isForwarded: false,
+        traceparent,
+      });
+    }
     if (forwarder === undefined) this.effects.reply(request.id, outcome, timing);
     else this.effects.send(forwarder, forwardResponse(request.id, outcome, timing));
   }

@@ -9,7 +9,7 @@ import { readName } from "../codec/field-codec.ts";
 import type { ForwardRequest, ForwardResponse } from "../protocol/messages.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import { readOutcome, writeOutcome } from "../protocol/outcome-codec.ts";
-import type { RequestTiming } from "../protocol/request-timing.ts";
+import { hasTransactionTiming, NO_WAITS, type RequestTiming } from "../protocol/request-timing.ts";
 import { writeRequest } from "./request-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
@@ -60,11 +60,17 @@ function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
 
 function writeTiming(writer: ByteWriter, timing: RequestTiming): void {
   const { queueMs, scriptMs, diskMs, replicaMs, forwardMs, replicas } = timing;
-  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) {
-    writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
-  }
+  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) writeMs(writer, ms);
   writer.u8(replicas.length);
   for (const replica of replicas) writer.binary(replica);
+  if (!hasTransactionTiming(timing)) return;
+  writer.varint(timing.scopes);
+  writeMs(writer, timing.prepareMs);
+  writeMs(writer, timing.holdMs);
+}
+
+function writeMs(writer: ByteWriter, ms: number): void {
+  writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
 }
 
 function readTiming(reader: ByteReader): RequestTiming {
@@ -75,7 +81,10 @@ function readTiming(reader: ByteReader): RequestTiming {
   const forwardMs = reader.u32() / 1_000;
   const replicas: NodeId[] = [];
   for (let count = reader.u8(); count > 0; count--) replicas.push(readName(reader) as NodeId);
-  return { queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs, forwardedTo: undefined };
+  const timing = { ...NO_WAITS, queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs };
+  if (reader.remaining === 0) return timing;
+  const scopes = reader.varint();
+  return { ...timing, scopes, prepareMs: reader.u32() / 1_000, holdMs: reader.u32() / 1_000 };
 }
 
 export function encodeLayoutRequest(writer: ByteWriter): void {

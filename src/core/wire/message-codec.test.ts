@@ -8,6 +8,7 @@ import { type Key, keyOf } from "../model/keys/key.ts";
 import { Layout, LAYOUT_NODES_MAX, REPLICAS_MAX, WEIGHT_MAX } from "../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../model/node-id.ts";
 import type { Message } from "../node/messages.ts";
+import { NO_WAITS } from "../protocol/request-timing.ts";
 import * as messages from "../protocol/messages.ts";
 import { FAILURE_CODES, failed, type Outcome } from "../protocol/outcomes.ts";
 import { type Level, clientRequest } from "../protocol/requests.ts";
@@ -324,9 +325,11 @@ test("message codec: does not send wall-clock time", () => {
 
 test("message codec: a response to a forwarder keeps its timing, in microseconds", () => {
   const parts = { queueMs: 0.001, scriptMs: 2, diskMs: 3.5, replicaMs: 600_000, forwardMs: 5 };
-  const timing = { ...parts, replicas: [nodeId("n1"), nodeId("n2")], forwardedTo: undefined };
-  const response = messages.forwardResponse(1, failed("OVERLOADED", "busy"), timing);
-  assert.deepEqual(roundTrip(response), response);
+  for (const more of [{}, { holdMs: 7 }, { scopes: 3, prepareMs: 6, holdMs: 7 }]) {
+    const timing = { ...NO_WAITS, ...parts, replicas: [nodeId("n1"), nodeId("n2")], ...more };
+    const response = messages.forwardResponse(1, failed("OVERLOADED", "busy"), timing);
+    assert.deepEqual(roundTrip(response), response);
+  }
 });
 
 test("message codec: truncates a long failure detail at a character boundary", () => {

@@ -146,11 +146,13 @@ export class HttpGateway {
     const hints = node.host.hints({ kind: "list" });
     const layout = node.host.layout();
     const [status, health] = [node.status(), node.host.health.assess()];
+    const now = performance.now();
     return this.#metrics.text({
       status,
       layout,
       health,
       hints,
+      holdAgesMs: node.host.subsystems.logs.heldScopes().map(({ since }) => now - since),
       traffic: node.traffic,
       overlay: node.host.overlay?.stats(),
       queues: this.#backend.queues.latest(),

@@ -126,7 +126,7 @@ const RequestClient = v.object({
 });
 
 const TimeSpent = v.object({
-  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward"]),
+  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold"]),
   ms: v.pipe(v.number(), v.minValue(0)),
   nodes: rules.NODE_IDS,
 });
@@ -138,6 +138,7 @@ const SlowRequest = v.object({
   node: rules.NODE_ID,
   client: RequestClient,
   operation: v.string(),
+  scopes: rules.COUNT,
   outcome: v.string(),
   elapsedMs: v.pipe(v.number(), v.minValue(0)),
   spent: rules.list(TimeSpent),

@@ -155,7 +155,7 @@ export type ProcessEvent =
 /** A request has taken at least `log.slowMs`. See `slow-requests.ts`. */
 export type SlowRequestEvent = Pick<
   RequestFinished,
-  "operation" | "key" | "outcome" | "elapsedMs" | "traceparent"
+  "operation" | "key" | "scopes" | "outcome" | "elapsedMs" | "traceparent"
 > & {
   readonly kind: "slow-request";
   /** These two are texts for people. */

@@ -70,15 +70,15 @@ export class FreeSpace {
     return node.checkSpace(request, full);
   }
 
-  /** If this node lacks a replica of the keys, it leaves the decision to their replicas. */
+  /** If this node lacks a replica of a key, it leaves the decision to the replicas. */
   #needsNoMemory({ operation, key, body }: ClientRequest): boolean {
     const { engine } = this.#deps;
     if (engine.keepsOnlyKeys !== true) return false;
     const { id, layout } = this.#deps.node();
-    if (!layout.isHolder(id, layout.partitioner.of(key))) return true;
     const written = operation === "batch" ? writtenItemsOf(body) : [{ key }];
-    return written.every(
-      (item) => engine.get(layout.partitioner.of(item.key), item.key) !== undefined,
-    );
+    return written.every((item) => {
+      const partition = layout.partitioner.of(item.key);
+      return !layout.isHolder(id, partition) || engine.get(partition, item.key) !== undefined;
+    });
   }
 }

@@ -75,6 +75,7 @@ const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
 
 const NAMES = v.array(v.string());
 const PARTITIONS = v.array(v.number());
+const INDEX = v.pipe(v.number(), v.integer(), v.minValue(0));
 const LEVEL = v.union([v.picklist(NAMED_LEVELS), v.number()]);
 const STANDBY = v.object({
   id: v.string(),
@@ -98,18 +99,14 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   refilling: PARTITIONS,
   refillBlockers: NAMES,
   damaged: v.array(
-    v.tuple([
-      v.pipe(v.number(), v.integer(), v.minValue(0)),
-      v.number(),
-      v.number(),
-      v.picklist(["linearizable", "strict", "sloppy"]),
-    ]),
+    v.tuple([INDEX, v.number(), v.number(), v.picklist(["linearizable", "strict", "sloppy"])]),
   ),
   readsAlone: v.array(v.number()),
   hasVote: v.boolean(),
   usesLogs: v.boolean(),
   recoveringLogs: PARTITIONS,
   hasLostLogs: v.boolean(),
+  stuckHolds: v.array(v.tuple([INDEX, INDEX, v.number(), NAMES])),
   hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
   journals: v.array(v.string()),
   consumers: v.array(v.tuple([v.string(), v.string(), v.boolean()])),

@@ -12,6 +12,7 @@
  * disk engine, only new keys add data.
  */
 import { getHeapStatistics } from "node:v8";
+import { isReserved } from "../../core/model/buckets/catalogue.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";
@@ -151,6 +152,8 @@ export class MemoryBudget {
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
     if (row === undefined || canUseReserve === true) return true;
     if (this.#engine.keepsOnlyKeys && this.#engine.get(partition, key) !== undefined) return true;
+    // A transaction that only overwrites keys needs its own rows too, whose number is bounded.
+    if (this.#engine.keepsOnlyKeys && isReserved(key)) return true;
     // A log entry becomes rows later. Promises and the entries of deletes can use the reserve.
     if (partition === LOG_PARTITION) return false;
     if (partition >= SYSTEM_PARTITIONS_FROM) return partition !== INDEX_PARTITION;

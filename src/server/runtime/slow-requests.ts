@@ -72,7 +72,8 @@ export class SlowRequests {
     const outcome = result.kind === "failed" ? result.code : result.kind;
     const elapsedMs = roundMs(finished.elapsedMs);
     const spent = this.#timeSpent(finished);
-    const details = { time: Date.now(), node: this.#node, client, operation, outcome };
+    const { scopes } = finished.timing;
+    const details = { time: Date.now(), node: this.#node, client, operation, scopes, outcome };
     const length = this.#entries.push({ ...keyNameOf(key), ...details, elapsedMs, spent });
     if (length > TOP_ENTRIES_MAX) this.#entries.shift();
     this.count++;
@@ -80,6 +81,7 @@ export class SlowRequests {
       kind: "slow-request",
       operation,
       key,
+      scopes,
       outcome,
       elapsedMs,
       client: formatClient(client),
@@ -107,6 +109,8 @@ export class SlowRequests {
       { cause: "disk", ms: timing.diskMs, nodes: coordinator },
       { cause: "replica", ms: timing.replicaMs, nodes: timing.replicas.map(nodeOf) },
       { cause: "forward", ms: timing.forwardMs, nodes: coordinator },
+      { cause: "prepare", ms: timing.prepareMs, nodes: coordinator },
+      { cause: "hold", ms: timing.holdMs, nodes: coordinator },
     ];
     const rounded = parts.map((part) => ({ ...part, ms: roundMs(part.ms) }));
     return largestFirst(rounded, ({ ms }) => ms).filter(({ ms }) => ms > 0);

@@ -5,6 +5,7 @@
  * there are too many of them and they may be sensitive.
  */
 import type { MemberState } from "../../core/cluster/membership/messages.ts";
+import { ATTEMPT_RESULTS } from "../../core/protocol/events.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -40,6 +41,7 @@ export class EventMetrics {
   constructor(registry: MetricRegistry) {
     const handlers: Handlers = {
       ...requests(registry),
+      ...transactions(registry),
       ...reads(registry),
       ...hints(registry),
       ...members(registry),
@@ -88,6 +90,32 @@ function requests(registry: MetricRegistry): Handlers {
       if (of > 0) durations.observe(elapsedMs, operation, consistencyLabel(needed, of), bucket);
     },
     "replica-responded": ({ peer, phase, elapsedMs }) => replicas.observe(elapsedMs, peer, phase),
+  };
+}
+
+function transactions(registry: MetricRegistry): Handlers {
+  const attempts = registry.counter(
+    "gramme_cross_partition_attempts_total",
+    "Attempts of transactions across partitions at their home: committed, conflict, aborted " +
+      "or unknown",
+    "result",
+  );
+  for (const result of ATTEMPT_RESULTS) attempts.add(0, result);
+  const covered = registry.counter(
+    "gramme_cross_partition_scopes_total",
+    "Slots and groups that those attempts have covered",
+  );
+  const resolved = registry.counter(
+    "gramme_holds_resolved_total",
+    "Holds whose finish was late, so that this node asked for the decision: apply or drop",
+    "finish",
+  );
+  return {
+    "attempt-ended": ({ result, scopes }) => {
+      attempts.add(1, result);
+      covered.add(scopes);
+    },
+    "hold-resolved": ({ finish }) => resolved.add(1, finish),
   };
 }
 

@@ -39,6 +39,8 @@ const EVENTS: readonly NodeEvent[] = [
     isForwarded: false,
     traceparent: "",
   },
+  { kind: "attempt-ended", result: "conflict", scopes: 3 },
+  { kind: "hold-resolved", finish: "drop" },
   { kind: "replica-responded", peer: N2, phase: "read", elapsedMs: 1 },
   { kind: "siblings-seen", key: KEY, count: 2 },
   { kind: "read-repaired", key: KEY, target: N2, late: false },
@@ -160,6 +162,7 @@ function report(n: number): MetricsSnapshot {
     layout,
     health,
     hints,
+    holdAgesMs: Array.from({ length: n }, (_, at) => 1_000 * (at + 1)),
     traffic,
     queues,
     overlay: { contacts: n, records: n, rpcs },
@@ -186,6 +189,24 @@ test("metrics: every metric is exported and changes with its input", (t) => {
     assert.match(after, new RegExp(`^# TYPE ${described.name} ${described.type}$`, "m"));
     assert.notEqual(numbers(before, described), numbers(after, described), described.name);
   }
+});
+
+test("metrics: transactions across partitions have their results, scopes and holds", () => {
+  const metrics = new NodeMetrics();
+  metrics.stop();
+  for (const event of EVENTS) metrics.onEvent(event);
+  const lines = metrics.text(report(2)).match(/^gramme_\w*(cross_partition|hold|held)_.*$/gm);
+  const resolved = /^gramme_holds_resolved_total\{finish="drop"\} 1$/m;
+  assert.deepEqual(lines?.toSorted(), [
+    'gramme_cross_partition_attempts_total{result="aborted"} 0',
+    'gramme_cross_partition_attempts_total{result="committed"} 0',
+    'gramme_cross_partition_attempts_total{result="conflict"} 1',
+    'gramme_cross_partition_attempts_total{result="unknown"} 0',
+    "gramme_cross_partition_scopes_total 3",
+    "gramme_held_scopes 2",
+    "gramme_oldest_hold_age_seconds 2",
+  ]);
+  assert.match(metrics.text(undefined), resolved);
 });
 
 test("metrics: a node that has not started reports that it is not ready", () => {

@@ -21,6 +21,8 @@ export interface MetricsSnapshot {
   readonly layout: Layout;
   readonly health: ClusterHealth;
   readonly hints: HintReport;
+  /** The age of each hold in the commit logs that the node leads. */
+  readonly holdAgesMs: readonly number[];
   /** Undefined for a standalone node. */
   readonly traffic: TrafficStats | undefined;
   /** Set for a node with the setting `kademlia`. */
@@ -110,6 +112,14 @@ const METRICS: Readonly<Record<string, MetricSpec>> = {
   gramme_requests_in_flight_limit: {
     help: "Current limit on requests in flight; further requests are rejected",
     read: ({ status }) => status.load.inFlightLimit,
+  },
+  gramme_held_scopes: {
+    help: "Slots and groups that transactions across partitions hold on this node",
+    read: ({ holdAgesMs }) => holdAgesMs.length,
+  },
+  gramme_oldest_hold_age_seconds: {
+    help: "Time for which this node has had the oldest of those holds, or 0 if it has none",
+    read: ({ holdAgesMs }) => seconds(Math.max(0, ...holdAgesMs)),
   },
   gramme_background_share_ratio: {
     help: "Fraction of the node's time that each kind of background work may use",

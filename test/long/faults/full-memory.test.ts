@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { Term } from "#src/core/commit-log/term.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { connect, text } from "#src/index.ts";
 import { resolveSettings } from "#src/server/config/node-settings.ts";
@@ -82,6 +83,8 @@ for (const [through, count] of [
       [store.bucket("locks", text), lock],
     ] as const;
     for (const [bucket, [key]] of cases) await bucket.put(key!, "1");
+    const [locks, accounts] = [cases[1][0], nodes.keysOfFirst("locks", 3)];
+    for (const key of accounts) await locks.put(key, "1");
     // This also exceeds the higher limit, which applies to the writes of other nodes.
     await nodes.fill(8.5 * MIB);
     nodes.limitFirst(16 * MIB);
@@ -97,6 +100,16 @@ for (const [through, count] of [
       await assert.rejects(bucket.put(newKey!, "1"), error);
       assert.equal(await bucket.get(newKey!), undefined);
     }
+    // The intents and the decision of a transaction across partitions are new rows too.
+    const { logs } = nodes.cluster.nodes[0]!.host.subsystems;
+    const ended = t.mock.method(Term.prototype, "end");
+    const putAll = (keys: readonly string[]): Promise<void> =>
+      store.transaction(async (tx) => keys.forEach((key) => tx.in(locks).put(key, "2")));
+    await putAll(accounts);
+    await assert.rejects(putAll([...accounts, lock[1]!]), { code: "OUT_OF_MEMORY" });
+    for (const key of accounts) assert.equal(await locks.get(key), "2");
+    await until("no scope is held", () => logs.heldScopes().length === 0);
+    assert.equal(ended.mock.callCount(), 0, "no term has ended");
   });
 }
 

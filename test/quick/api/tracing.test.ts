@@ -9,9 +9,10 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import {
   BasicTracerProvider,
   InMemorySpanExporter,
+  type ReadableSpan,
   SimpleSpanProcessor,
 } from "@opentelemetry/sdk-trace-base";
-import { connect } from "gramme";
+import { connect, text } from "gramme";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
 
 test("tracing: the active span propagates to the receiving node and on to the owner", async (t) => {
@@ -45,4 +46,16 @@ test("tracing: the active span propagates to the receiving node and on to the ow
     ["gramme get", owner, false, SpanStatusCode.ERROR],
   ]);
   await assert.rejects(client.get("cart", { traceparent: "7" }), { code: "INVALID_ARGUMENT" });
+
+  const accounts = client.bucket("accounts", text);
+  await accounts.put("a", "0");
+  spans.reset();
+  await trace.getTracer("shop").startActiveSpan("transfer", () =>
+    client.transaction(async (tx) => {
+      for (const key of "abcd") tx.in(accounts).put(key, "1");
+    }),
+  );
+  const [{ attributes }, ...others] = spans.getFinishedSpans() as [ReadableSpan, ...ReadableSpan[]];
+  assert.deepEqual([attributes["gramme.scopes"], attributes["gramme.hold_ms"], others], [4, 0, []]);
+  assert.ok(Number(attributes["gramme.prepare_ms"]) > 0);
 });

@@ -55,6 +55,51 @@ test("cluster health: a partition needs a quorum of replicas that are up and ref
   );
 });
 
+test("cluster health: stuck holds are one problem for each home", () => {
+  const slots = [70, 8, 9, 10, 11, 12].map(
+    (slot) => [slot, 2, 3_000 + 100 * slot, [`b${slot % 2}`]] as const,
+  );
+  const { verdict, problems } = assess([
+    { stuckHolds: [[5, 4, 3_999, []], ...slots.slice(0, 1)] },
+    { stuckHolds: [...slots.slice(1), [5, 99, 3_000, []]] },
+    {},
+  ]);
+  assert.equal(verdict.level, "unavailable");
+  assert.deepEqual(
+    problems.map(({ id, message, nodes }) => [id, message, nodes]),
+    [
+      [
+        "keys-held 2",
+        "Requests fail for slots 8, 9, 10, 11, 12 and 1 more, which transactions that write " +
+          "buckets b0, b1 have held for 10 s; their home is partition 2 on n0, n1 and n2.",
+        [],
+      ],
+      [
+        "keys-held 4",
+        "Requests fail for slot 5, which transactions have held for 3 s; their home is " +
+          "partition 4 on n0, n1 and n2.",
+        [],
+      ],
+    ],
+  );
+});
+
+test("cluster health: a stuck hold of a group names its buckets, and affects its partition", () => {
+  const names = ALL.flatMap((partition) => {
+    const [problem] = assess([
+      { stuckHolds: [[16_384 + partition, 2, 3_000, []]] },
+      {},
+      {},
+    ]).problems;
+    assert.equal(problem!.share, 1 / 16);
+    return (
+      /^Requests fail for grouped buckets? (.*), which/.exec(problem!.message)?.[1]?.split(", ") ??
+      []
+    );
+  });
+  assert.deepEqual([names.length, new Set(names).size], [16, 16], "each Redis database once");
+});
+
 test("cluster health: cut links degrade the cluster, although every node responds", () => {
   const cut = (...disconnected: string[]): State => ({ disconnected });
   assert.equal(judge({}, {}, {}), "healthy");

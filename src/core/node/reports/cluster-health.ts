@@ -7,6 +7,7 @@ import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import { formatCount } from "../../base/format-count.ts";
 import { copysetsOf, majorityCopysets, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
+import { SLOT_COUNT } from "../../model/ring/slot.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import { BACKUP_CONSUMER, bucketOfJournal } from "../../journal/reads.ts";
 import { laggingConsumers } from "./journal-totals.ts";
@@ -35,6 +36,7 @@ import {
   type Requirement,
   requirementsOf,
 } from "../quorums.ts";
+import { describeHolds } from "./stuck-holds.ts";
 import { adviseRemoval, type RemovalAdvice } from "./removal-advice.ts";
 
 export interface ClusterHealth {
@@ -86,6 +88,7 @@ const CAUSED_BY_DELAYS: readonly ProblemCode[] = [
 ];
 const LINK_PROBLEMS_MAX = 10;
 const CONSUMER_PROBLEMS_MAX = 10;
+const HOLD_PROBLEMS_MAX = 10;
 /** Fewer failed requests than this say too little about a cluster. */
 export const FAILED_REQUESTS_MIN = 10;
 
@@ -169,6 +172,7 @@ class Assessment {
     this.#checkQuorums();
     this.#checkRegions();
     this.#checkDamage();
+    this.#checkHolds();
     this.#checkRequests();
     this.#checkLinks();
     this.#checkJournals();
@@ -379,6 +383,23 @@ class Assessment {
     const others = owners.filter((id) => id !== leader.id);
     if (others.length > 0 && others.every(counts)) return true;
     return !lacksQuorum(layout, partition, { level: "quorum", counts });
+  }
+
+  /** Each home that holds wait for is a problem of its own. */
+  #checkHolds(): void {
+    const layout = this.#layout;
+    const { running, votes } = this.#replicas;
+    const all = running.flatMap(({ stuckHolds }) => stuckHolds);
+    const homes = [...new Set(all.map(([, home]) => home))]
+      .filter((home) => home < layout.partitionCount)
+      .sort((one, other) => one - other);
+    for (const home of homes.slice(0, HOLD_PROBLEMS_MAX)) {
+      const holds = all.filter(([, each]) => each === home);
+      const missing = layout.holders(home).all.filter((id) => !votes(id, home));
+      const { message, slots, groups } = describeHolds(layout, holds, missing);
+      const share = Math.min(1, slots.length / SLOT_COUNT + this.#shareOf(groups));
+      this.#add("keys-held", `${home}`, missing, message, share);
+    }
   }
 
   #checkLinks(): void {

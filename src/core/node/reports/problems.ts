@@ -15,6 +15,7 @@ export type ProblemCode =
   | "votes-lost"
   | "logs-lost"
   | "keys-damaged"
+  | "keys-held"
   | "requests-failing"
   | "fallbacks-needed"
   | "region-down"
@@ -102,6 +103,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "critical",
     "KeysDamaged",
     "Run gramme repair. If no copy is readable, add --discard-damaged, and write the keys again.",
+  ),
+  "keys-held": kind(
+    "critical",
+    "KeysHeld",
+    "Start or reconnect the replicas of that partition, or solve the other problems. The " +
+      "transactions then finish by themselves.",
   ),
   "requests-failing": kind(
     "critical",

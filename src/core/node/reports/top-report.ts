@@ -51,6 +51,8 @@ export interface SlowRequest extends KeyName {
   readonly node: string;
   readonly client: RequestClient;
   readonly operation: string;
+  /** The number of slots and groups of a transaction across partitions, and otherwise 0. */
+  readonly scopes: Count;
   readonly outcome: string;
   /** @minValue 0 */
   readonly elapsedMs: number;
@@ -85,7 +87,16 @@ export interface TopReport extends MemberTopReport {
   readonly unreachable: readonly string[];
 }
 
-export const TIME_CAUSES = ["queue", "cpu", "script", "disk", "replica", "forward"] as const;
+export const TIME_CAUSES = [
+  "queue",
+  "cpu",
+  "script",
+  "disk",
+  "replica",
+  "forward",
+  "prepare",
+  "hold",
+] as const;
 
 /** The longest list that a member reports. */
 export const TOP_ENTRIES_MAX = 128;
@@ -129,6 +140,11 @@ export function formatTimeSpent(spent: readonly TimeSpent[]): string {
   return spent
     .map(({ ms, cause, nodes }) => [ms, "ms", cause, ...nodes.map(nodeName)].join(" "))
     .join(", ");
+}
+
+/** Returns the text that follows the name of a slow request's operation. */
+export function formatScopes(scopes: number): string {
+  return scopes === 0 ? "" : ` across ${scopes} scopes`;
 }
 
 /** Returns the parameters of `top.report`. A sum over members needs more than their first keys. */

@@ -10,6 +10,8 @@ const Shortage = v.picklist(["disk", "memory"]);
 
 const RowDamage = v.strictTuple([v.number(), v.number(), v.number(), v.picklist(["linearizable", "strict", "sloppy"])]);
 
+const StuckHold = v.strictTuple([v.number(), v.number(), v.number(), rules.list(v.string())]);
+
 const StandbyNode = v.object({
   id: v.string(),
   address: v.string(),
@@ -42,6 +44,7 @@ const NodeCondition = v.object({
   usesLogs: v.boolean(),
   recoveringLogs: rules.list(v.number()),
   hasLostLogs: v.boolean(),
+  stuckHolds: rules.list(StuckHold, rules.UNLIMITED),
   hintBacklogs: rules.list(v.strictTuple([v.string(), v.number()])),
   journals: rules.list(v.string()),
   consumers: rules.list(v.strictTuple([v.string(), v.string(), v.boolean()])),
@@ -284,7 +287,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "fallbacks-needed", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "keys-held", "requests-failing", "fallbacks-needed", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 
@@ -499,7 +502,7 @@ const RequestClient = v.object({
 });
 
 const TimeSpent = v.object({
-  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward"]),
+  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold"]),
   ms: v.pipe(v.number(), v.minValue(0)),
   nodes: rules.NODE_IDS,
 });
@@ -511,6 +514,7 @@ const SlowRequest = v.object({
   node: rules.NODE_ID,
   client: RequestClient,
   operation: v.string(),
+  scopes: rules.COUNT,
   outcome: v.string(),
   elapsedMs: v.pipe(v.number(), v.minValue(0)),
   spent: rules.list(TimeSpent),
@@ -645,6 +649,7 @@ export const REPORT_SCHEMAS = {
   DefaultLevel,
   Shortage,
   RowDamage,
+  StuckHold,
   StandbyNode,
   RequestCounts,
   NodeCondition,
