@@ -14,7 +14,10 @@ import { connect as dial } from "node:net";
 import { after, before, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { OutcomeCallback } from "../../client/request/backend.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { binaryToBytes } from "../../core/base/utf8.ts";
+import { keyOf, userKeyOf } from "../../core/model/keys/key.ts";
+import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
+import { decisionKeyOf } from "../../core/protocol/transaction-rows.ts";
 import {
   startStandaloneNode,
   type StandaloneNode,
@@ -590,6 +593,26 @@ test("grpc: Replica imports and exports records", async () => {
   const invalid = { code: Code.InvalidArgument };
   await assert.rejects(replica.put({ row: { ...row, record: text("?") } }), invalid);
   await assert.rejects(replica.getTree({ partition: 1e6 }), invalid);
+});
+
+test("grpc: Replica shows no intent or decision of a transaction across partitions", async () => {
+  const [{ host }, replica] = [node, createClient(Replica, grpc)];
+  const fields = { operation: "put", value: text("1"), ttlMs: 0, context: text("") } as const;
+  const items = ["a", "b"].map((name) => ({ ...fields, key: keyOf("parts", name) }));
+  const { key } = items[0]!;
+  const request = clientRequest({ operation: "batch", key, body: { checks: [], items } });
+  await new Promise((done) => host.submit(request, done));
+  const { partitioner } = host.layout();
+  const partition = partitioner.of(key);
+  const decisionKey = decisionKeyOf(partitioner, partition, 0);
+  assert.notEqual(host.row(decisionKey), undefined);
+  const location = { bucket: "_transactions", key: binaryToBytes(userKeyOf(decisionKey)) };
+  assert.equal((await replica.get(location)).state, RowState.ABSENT);
+  const buckets: string[] = [];
+  for await (const { rows } of replica.transfer({ partition })) {
+    buckets.push(...rows.map(({ bucket }) => bucket));
+  }
+  assert.ok(buckets.includes("parts") && !buckets.includes("_transactions"));
 });
 
 test("grpc: HTTP/1.1 is detected, and foreign hosts and invalid bytes are rejected", async () => {

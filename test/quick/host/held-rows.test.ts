@@ -14,6 +14,7 @@ import { listingPosition } from "#src/core/storage/key-listing.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import type { BulkRequestBody, BulkResponse } from "#src/core/wire/bulk-codec.ts";
 import { connect, json } from "#src/index.ts";
+import { reportSizes } from "#src/server/runtime/node-status.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { partitionRows } from "../../support/partition-rows.ts";
 import { pauseFinishes } from "../../support/scenarios/paused-finishes.ts";
@@ -81,8 +82,17 @@ async function transfer(name: string, status: string): Promise<Key> {
   return keyOf(name, LOW);
 }
 
-function finished(): Promise<void> {
-  const held = cluster.nodes[0]!.host.subsystems.logs.watchHolds(() => true);
+/** Applies all intents at once. Their participants would ask for the decision only later. */
+function finishAll(): Promise<void> {
+  const { host } = cluster.nodes[0]!;
+  const held = host.subsystems.logs.watchHolds(() => true);
+  host.input(({ subsystems: { logs, coordinator } }, now) => {
+    for (const { hold } of PARTITIONS.flatMap((each) => [
+      ...(logs.termOf(each)?.holds.all ?? []),
+    ])) {
+      coordinator.crossPartition.steps.finish(now, "apply", hold, [hold.scope]);
+    }
+  });
   return until("the finish is in the rows", () => held().length === 0);
 }
 
@@ -90,17 +100,30 @@ test("rule X11: scans, counts and index queries wait for the finish of a transac
   const orders = db.bucket("orders", json<{ status: string }>());
   const { byStatus } = await orders.configureIndexes({ byStatus: { paths: ["status"] } });
   await orders.put(LOW, { status: "open" });
-  const paused = pauseFinishes();
-  await transfer("orders", "paid");
-  paused();
+  using paused = pauseFinishes();
+  const key = await transfer("orders", "paid");
+  await db.transaction(async (tx) => {
+    tx.in(db.bucket("counted", json())).put("c", 1);
+    tx.in(db.bucket("homes", json())).put(HIGH, 1);
+  });
   const query = { epoch: client.layout().epoch, bucket: "orders", paths: ["status"] };
   const bounds = { from: "", to: "\xff", reverse: false, isLinearizable: true, limit: 10 };
-  const [scanned, paid, positions] = await Promise.all([
+  const counted = { keyspaces: ["counted/"], partitions: PARTITIONS };
+  const reads = Promise.all([
+    list("orders/", listingPosition(partitionOf(key))),
+    client.admin(cluster.nodes[0]!.host.id, "keys.count", counted),
     orders.scan().toArray(),
     byStatus.count({ prefix: ["paid"] }),
     bulk({ kind: "index-request", ...query, ...bounds }),
   ]);
+  await sleep(20);
+  paused();
+  await finishAll();
+  const [listed, count, scanned, paid, positions] = await reads;
+  assert.deepEqual(listed, [[key], ""]);
   assert.deepEqual([scanned.map(({ value }) => value), paid], [[{ status: "paid" }], 1]);
+  const counts = [{ keyspace: "counted/", keys: 1, isExact: true, expiring: 0, ttlMs: 0 }];
+  assert.deepEqual(count, { counts });
   assert.ok(positions.kind === "index-response");
   // The position of the old value would count in the statistics of a queue.
   assert.equal(positions.positions.length, 1);
@@ -132,23 +155,24 @@ test("rule X11: a hold that stays refuses only the listings of its bucket, and n
   const keys = db.bucket("stuck").keys().toArray();
   await sleep(10);
   resume();
+  await finishAll();
   assert.deepEqual(await keys, [LOW]);
 });
 
 test("rule X11: a listing does not wait for a hold that is taken after its arrival", async () => {
   const { logs } = cluster.nodes[0]!.host.subsystems;
   const watch = () => logs.watchHolds((bucket) => bucket === "busy");
-  const paused = pauseFinishes();
+  using paused = pauseFinishes();
   const key = await transfer("busy", "first");
   const earlier = watch();
   paused();
-  await finished();
+  await finishAll();
   using resume = pauseFinishes();
   await transfer("busy", "second");
   const later = watch()().map(({ partition, bucket }) => [partition, bucket]);
   assert.deepEqual([earlier(), later], [[], [[partitionOf(key), "busy"]]]);
   resume();
-  await finished();
+  await finishAll();
 });
 
 test("rule X14: a replica refuses a listing of a bucket whose finish it has skipped", async (t) => {
@@ -163,7 +187,7 @@ test("rule X14: a replica refuses a listing of a bucket whose finish it has skip
 test("intents and decisions: no client lists, counts, reads or writes them", async () => {
   const { host } = cluster.nodes[0]!;
   const key = intentKeyFor(await transfer("orders", "sent"));
-  await finished();
+  await finishAll();
   const { epoch } = client.layout();
   const record = Uint8Array.from(recordBytesOf(host.row(key) as Uint8Array));
   for (const prefix of ["_", "_transactions", "_transactions/", "_transactions/decision"]) {
@@ -184,7 +208,8 @@ test("intents and decisions: no client lists, counts, reads or writes them", asy
   const { largeKeys } = await host.keySurveys.largeKeys(100);
   assert.ok(!JSON.stringify([buckets, largeKeys]).includes("_transactions"));
   const total = buckets.reduce((sum, { keys }) => sum + keys, 0);
-  assert.equal(host.stats().keys, total);
+  const held = reportSizes(host).sizes.reduce((sum, [, keys]) => sum + keys, 0);
+  assert.deepEqual([host.stats().keys, held], [total, total]);
   const reserved = db.bucket("_transactions");
   await assert.rejects(reserved.get("any"), { code: "INVALID_REQUEST" });
   await assert.rejects(async () => reserved.changes()[Symbol.asyncIterator]().next(), /internal/);

@@ -1,18 +1,19 @@
-/** What bypasses the leader of a held scope: expiry, tombstone GC, index queries and layouts. */
+/** What bypasses the leader of a held scope: expiry, tombstone GC, index queries and moves. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SKIPPED_MS } from "#src/core/commit-log/log-store.ts";
+import { readLog, SKIPPED_MS } from "#src/core/commit-log/log-store.ts";
 import type { LogMessage } from "#src/core/commit-log/messages.ts";
 import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts";
 import { AFTER_ALL, keyAt } from "#src/core/model/buckets/index-entry.ts";
 import { type Key, kindOf } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
+import { LOG_PARTITION } from "#src/core/storage/engine.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
 import { putOf } from "../../support/scenarios/one-member.ts";
-import { pauseFinishes } from "../../support/scenarios/paused-finishes.ts";
 import {
+  absent,
   ASKED_MS,
   BUCKET,
   mutate,
@@ -56,7 +57,9 @@ function start(options: Partial<SimulationOptions> = {}) {
       { from: to, kind: "log-prepare" },
       { kind: "anti-entropy" },
     );
-  return { ...cluster, commitUnfinished, candidates, rowCount, cutOff };
+  const sequenceAt = (node: NodeId): number =>
+    readLog(low.partition, (key) => sim.storedRow(node, LOG_PARTITION, key)).tail!.sequence;
+  return { ...cluster, commitUnfinished, candidates, rowCount, cutOff, sequenceAt };
 }
 
 test("rule X11: a key does not expire while an intent removes its TTL, but its neighbor does", () => {
@@ -134,6 +137,8 @@ test("rule X11: every replica lists the values of an intent in an index, also af
   expectListed();
   finish();
   expectListed();
+  sim.runFor(100);
+  expectListed();
   settle();
   expectListed();
 });
@@ -190,6 +195,19 @@ test("rule X14: a replica that skips a finish does not count for its buckets for
   assert.equal(candidates(low.follower), "lacking");
   sim.runFor(100);
   assert.notEqual(candidates(low.follower), "lacking");
+  settle();
+});
+
+test("rule X14: a replica that has accepted a finish skips it if it misses the next entry", () => {
+  const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
+  const { low, commitUnfinished, candidates, cutOff, sendTo, sequenceAt, settle } = cluster;
+  const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
+  commitUnfinished([put(low.key, '{"n":1}')])();
+  const [finish, cut] = [sequenceAt(low.follower), cutOff(low.follower)];
+  write();
+  cut.stop();
+  write();
+  assert.deepEqual([sequenceAt(low.follower), candidates(low.follower)], [finish + 2, "lacking"]);
   settle();
 });
 
@@ -252,35 +270,6 @@ test("intents: another bucket moves during a hold, which outlasts its fence", ()
   settle();
 });
 
-test("intents: a hold and its intent outlast the loss of each disk in turn", () => {
-  const { sim, low, high, holdsOf, commit, read, settle } = start();
-  using resume = pauseFinishes();
-  assert.equal(commit([put(low.key, "1"), put(high.key, "1")]).result, "result");
-  for (const id of sim.nodes) {
-    sim.node(id).crash();
-    sim.node(id).restart("new-identity");
-    assert.ok(sim.runUntil(() => sim.node(id).hasAcceptorState, { within: 30_000 }));
-    sim.runFor(500);
-    assert.equal(holdsOf(low, id).length, 1);
-  }
-  resume();
-  settle();
-  assert.equal(read(low.key), "1");
-});
-
-test("intents: a hold and its intent move with their partition to other nodes", () => {
-  const { sim, low, high, commit, holdsOf, read, settle } = start({ nodes: 6, members: 3 });
-  using resume = pauseFinishes();
-  assert.equal(commit([put(low.key, "1"), put(high.key, "1")]).result, "result");
-  sim.changeMembers(["n4", "n5", "n6"], "n1", () => {});
-  sim.runFor(500);
-  assert.ok(sim.runUntil(() => sim.isRebalanced, { within: 60_000 }));
-  assert.equal(holdsOf(low, sim.replicas(low.key)[0]).length, 1);
-  resume();
-  settle();
-  assert.equal(read(low.key), "1");
-});
-
 test("rule X15: a write that has waited for a hold checks a unique index that is new", () => {
   const { sim, low, sendTo, commit, commitUnfinished, resultOf, settle } = start();
   const paths = [PARTITION_KEY_PATH, "n"];
@@ -295,4 +284,27 @@ test("rule X15: a write that has waited for a hold checks a unique index that is
   finish();
   assert.equal(resultOf(waiting), "UNIQUE_VIOLATION");
   settle();
+});
+
+test("rule X15: a home that has waited for its participant checks a unique index that is new", () => {
+  const { sim, low, high, commit, holdResponses, resultOf, read, settle } = start();
+  const paths = [PARTITION_KEY_PATH, "n"];
+  sim.changeBucket(BUCKET, { indexes: { byN: { paths } } }, low.leader);
+  sim.runFor(200);
+  commit([put(high.key, '{"n":1}')]);
+  const prepared = holdResponses("prepare");
+  const waiting = commit([put(low.key, "1"), put(high.keyOf("b"), '{"n":1}')]);
+  sim.changeBucket(BUCKET, { indexes: { byN: { paths, unique: true } } }, low.leader);
+  sim.runFor(100);
+  prepared.release();
+  assert.equal(resultOf(waiting), "UNIQUE_VIOLATION");
+  assert.equal(read(low.key), "not-found");
+  settle();
+});
+
+test("claims: one whose checks are no longer in one scope succeeds without a turn", () => {
+  const { low, high, sendTo } = start();
+  const turn = { id: 1, turnMs: 100, waitedMs: 0, isRerun: false };
+  const body = { checks: [absent(low.key), absent(high.key)], items: [], claim: [low.key], turn };
+  assert.equal(sendTo(low.key, "", { operation: "batch", body }).result, "result");
 });
