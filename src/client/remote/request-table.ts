@@ -10,7 +10,6 @@ import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/de
 import { IdTable } from "../../core/base/id-table.ts";
 import { callerOf, tokenName } from "../../net/auth/token.ts";
 import { agedBy, withCaller } from "../../core/protocol/call-id.ts";
-import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {
   canResend,
@@ -205,9 +204,9 @@ export class RequestTable<Route = undefined> implements TickTask {
     const heldMs = this.#timeoutMsOf(request) - timeoutMs;
     const call = request.call && withCaller(agedBy(request.call, heldMs), this.#caller);
     try {
-      connection.send(
-        forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call })),
-      );
+      const sent = withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call });
+      // The factory `forwardRequest` would make every client load all messages between nodes.
+      connection.send({ kind: "forward-request", request: sent, digest: undefined });
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
       this.fail(pending, failed("INVALID_REQUEST", detail));
