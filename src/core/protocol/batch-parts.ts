@@ -48,5 +48,6 @@ export function homeKeyOf(partitioner: Partitioner | undefined, batch: AtomicBat
 
 /** A node keeps one turn per transaction ID, and may lead several scopes of a transaction. */
 export function turnIdIn(scope: number, transactionId: number): number {
-  return transactionId + 1 + scope;
+  // The result must be a safe integer for any ID that a client sends.
+  return (transactionId % 2 ** 52) + 1 + scope;
 }
