@@ -67,6 +67,9 @@ const UNREACHED: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "NOT_OWNER",
 ]);
 
+/** After these failures of a batch, its caller tries again. */
+const RETRIED: ReadonlySet<string> = new Set(["CONFLICT", "OVERLOADED", "QUORUM_NOT_MET"]);
+
 /** The state that the homes of one node share. */
 export interface Homes {
   readonly env: StepEnv;
@@ -101,6 +104,8 @@ export class HomePlan implements Plan {
   #attempt: Attempt | undefined = undefined;
   #hasIntents = false;
   #failure: Failed | undefined = undefined;
+  /** Why a participant has refused its items. The batch fails for it only if all checks hold. */
+  #refusal: Failed | undefined = undefined;
 
   /** The request of `admitted` has only the home's part. */
   constructor(homes: Homes, admitted: AdmittedRequest, batch: DividedBatch) {
@@ -182,8 +187,8 @@ export class HomePlan implements Plan {
   }
 
   /** Step 2: Sends the next participant its part. The timeout grows by the time of each one. */
-  #prepareNext(now: Instant, write: PlannedWrite): void {
-    const part = this.#batch.others[this.#scopes.length];
+  #prepareNext(now: Instant, write: PlannedWrite, next = 0): void {
+    const part = this.#batch.others[next];
     // Rule X8: All attempts take their scopes in one order, so no two of them wait for each other.
     if (part === undefined) {
       this.#phase = "prepared";
@@ -201,12 +206,14 @@ export class HomePlan implements Plan {
       // Rule X4: A second prepare could arrive after the finish, and would be applied again.
       if (outcome.kind === "failed") {
         if (outcome.code !== "OUTCOME_UNKNOWN") this.#scopes.pop();
-        return this.#fail(at, write, this.#inBatch(outcome, part));
-      }
+        const failure = this.#inBatch(outcome, part);
+        if (RETRIED.has(failure.code)) return this.#fail(at, write, failure);
+        // The items may follow from an outdated read of a later scope, whose check must fail first.
+        this.#refusal ??= failure;
+      } else this.#addResults(part, outcome);
       this.#hasIntents ||= part.items.length > 0;
-      this.#addResults(part, outcome);
       write.keys.postpone(at - now);
-      this.#prepareNext(at, write);
+      this.#prepareNext(at, write, next + 1);
     });
   }
 
@@ -227,6 +234,9 @@ export class HomePlan implements Plan {
       "attempt {} has outlasted its term",
       attempt,
     );
+    if (this.#refusal !== undefined) {
+      return this.#inBatch(this.#part.batch.precheck(now, write) ?? this.#refusal, own);
+    }
     assert(this.#scopes.length === others.length, "attempt {} is not prepared", attempt);
     const part = this.#part.run(now, write);
     if (part === undefined || "kind" in part) return part && this.#inBatch(part, own);
