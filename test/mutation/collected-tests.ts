@@ -8,6 +8,8 @@ export interface CollectedTest {
   run(): Promise<void>;
 }
 
+export { mock };
+
 export const collected: CollectedTest[] = [];
 
 export function test(title: string, body: Body): void {

@@ -11,6 +11,8 @@ export interface Target {
   readonly otherFunctions?: Readonly<Record<string, readonly string[]>>;
 }
 
+const TRANSACTION_TESTS = ["test/quick/transactions/"];
+
 export const TARGETS: readonly Target[] = [
   {
     sources: [
@@ -38,7 +40,17 @@ export const TARGETS: readonly Target[] = [
       "src/core/commit-log/",
       "src/core/protocol/ballot.test.ts",
       "test/quick/consensus/log-",
+      ...TRANSACTION_TESTS,
     ],
+  },
+  {
+    sources: [
+      "src/core/cross-partition/",
+      "src/core/model/ring/scope.ts",
+      "src/core/plans/held-scopes.ts",
+      "src/core/protocol/batch-parts.ts",
+    ],
+    tests: TRANSACTION_TESTS,
   },
   {
     sources: [

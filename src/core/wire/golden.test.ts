@@ -69,6 +69,7 @@ const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
 );
 
+const TURN = { id: 5, isRerun: true, waitedMs: 6, turnMs: 7 };
 const BYTES = Uint8Array.of(0xde, 0xad, 0xbe, 0xef);
 const KEY = keyOf("carts", "user:7\xff\x00");
 const MORE_ROWS = [{ key: keyOf("b", "k"), delta: Uint8Array.of(1) }];
@@ -245,6 +246,31 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
           checks: [{ key: KEY, version: { high: 1, low: 2 } }],
           items: [commandItem(KEY, callOf(CLEAR, undefined))],
           preview: { key: KEY, query: callOf(HGET, [BYTES]) },
+        },
+      }),
+    ),
+  ],
+  [
+    "ask-claim",
+    messages.forwardRequest(
+      clientRequest({
+        operation: "batch",
+        key: KEY,
+        body: { checks: [], items: [], turn: TURN, claim: [KEY] },
+      }),
+    ),
+  ],
+  [
+    "ask-step",
+    messages.forwardRequest(
+      clientRequest({
+        operation: "batch",
+        key: KEY,
+        body: {
+          checks: [],
+          items: [],
+          turn: TURN,
+          step: { kind: "drop", attempt: 300, decisionKey: keyOf("a", "d"), scope: 12 },
         },
       }),
     ),

@@ -33,7 +33,8 @@ import {
 } from "#src/core/protocol/atomic-batch.ts";
 import { homeKeyOf } from "#src/core/protocol/batch-parts.ts";
 import type { PeerStep, ScopeHold } from "#src/core/protocol/cross-partition.ts";
-import { forwardRequest } from "#src/core/protocol/messages.ts";
+import { forwardRequest, forwardResponse } from "#src/core/protocol/messages.ts";
+import type { Failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest, stepOf } from "#src/core/protocol/requests.ts";
 import {
   type Decision,
@@ -85,6 +86,8 @@ export interface TestScope {
 export interface SentStep extends OpenRequest {
   readonly step: PeerStep;
   readonly body: AtomicBatch;
+  /** Answers a step that is held, or whose response is, and runs the cluster for `ROUNDS_MS`. */
+  readonly fail: (failure: Failed) => void;
 }
 
 export interface CommitOptions extends Omit<RequestFields, "body" | "operation"> {
@@ -112,6 +115,7 @@ export interface TransactionCluster extends CallCluster {
   readonly checkOf: (key: Key) => AtomicCheck;
   /** The steps that nodes have sent so far, including those that are held. */
   readonly steps: readonly SentStep[];
+  readonly stepsOf: (kind: PeerStep["kind"]) => readonly SentStep[];
   /** Sends a step as a peer would, for example a late copy, and runs the cluster for `forMs`. */
   readonly sendStep: (step: PeerStep, part?: Partial<AtomicBatch>, forMs?: number) => SentStep;
   /** These hold the steps of a kind, or their responses. With a scope, only those that name it. */
@@ -168,7 +172,7 @@ export function transactionCluster(options: Partial<SimulationOptions> = {}): Tr
   return {
     ...cluster,
     ...scopesOf(sim),
-    ...stepsOf(cluster),
+    ...stepMembersOf(cluster),
     ...rowsOf(sim),
     sendTo,
     commit: (items, { checks = [], turn, node, forMs = COMMIT_MS, ...fields } = {}) => {
@@ -229,13 +233,20 @@ function scopesOf(sim: Simulation): Members<"low" | "middle" | "high" | "findSco
   return { low, middle, high, findScope };
 }
 
-function stepsOf(
+function stepMembersOf(
   cluster: CallCluster,
-): Members<"steps" | "sendStep" | "holdSteps" | "holdResponses"> {
+): Members<"steps" | "stepsOf" | "sendStep" | "holdSteps" | "holdResponses"> {
   const { sim, hold } = cluster;
   const { network, nodes } = sim;
   const steps: SentStep[] = [];
   const stepsById = new Map<number, SentStep>();
+  const links = new Map<number, { readonly source: number; readonly target: number }>();
+  sim.observe({
+    onSend: (from, to, message) => {
+      if (message.kind !== "forward-request") return;
+      links.set(message.request.id, { source: nodes.indexOf(from), target: nodes.indexOf(to) });
+    },
+  });
   const record = (message: Message | LogMessage): SentStep | undefined => {
     if (message.kind === "forward-response") return stepsById.get(message.id);
     if (message.kind !== "forward-request") return undefined;
@@ -243,7 +254,12 @@ function stepsOf(
     const step = stepOf(request) as PeerStep | undefined;
     if (step !== undefined && !stepsById.has(request.id)) {
       const open = { outcome: undefined, result: undefined, token: undefined };
-      steps.push({ ...open, step, body: request.body as AtomicBatch });
+      const fail = (failure: Failed): void => {
+        const { source, target } = links.get(request.id)!;
+        Network.prototype.send.call(network, target, source, forwardResponse(request.id, failure));
+        sim.runFor(ROUNDS_MS);
+      };
+      steps.push({ ...open, step, body: request.body as AtomicBatch, fail });
       stepsById.set(request.id, steps.at(-1)!);
     }
     return stepsById.get(request.id);
@@ -271,6 +287,7 @@ function stepsOf(
   };
   return {
     steps,
+    stepsOf: (kind) => steps.filter(({ step }) => step.kind === kind),
     sendStep: (step, part = {}, forMs = ROUNDS_MS) => {
       const body = { checks: [], items: [], ...part, step };
       const ownKey =
