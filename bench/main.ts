@@ -24,6 +24,7 @@ import {
 import { drawComparison } from "./stores/comparison-chart.ts";
 import { benchFailover, formatFailover, publishFailover } from "./stores/failover.ts";
 import { ACTIONS } from "./turns/actions.ts";
+import { benchTransactions, publishTransactions } from "./transactions.ts";
 import { benchTurns, formatTurns, type TurnsResult } from "./turns/turns.ts";
 
 const { values, positionals } = parseArgs({
@@ -96,6 +97,12 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const report = await benchJobs(rounds, values["cpu-prof"], values.baseline);
     console.log(formatJobs(report));
     if (isRecorded && values.baseline === undefined) publishJobs(report, rounds);
+  },
+  async transactions() {
+    const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 1) };
+    const report = await benchTransactions(own);
+    console.log(report);
+    if (isRecorded) publishTransactions(report, own);
   },
   async turns() {
     const { baseline, "cpu-prof": profileDir } = values;

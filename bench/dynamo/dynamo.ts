@@ -1,5 +1,5 @@
 /**
- * Compares the CPU time of `db.put` and `db.get` with that of another checkout, on three in-memory
+ * Compares the CPU time of calls within one slot with that of another checkout, on three in-memory
  * nodes or in an embedded store. The other checkout runs twice, which shows the noise.
  */
 import { fork } from "node:child_process";
@@ -10,8 +10,9 @@ import { measuredOf, type RoundPlan, rounded, table } from "../report.ts";
 import { cpuMicroseconds } from "../stores/processes.ts";
 import type { Round } from "./caller.ts";
 
+const OPERATIONS = ["put", "get", "linearizable put", "linearizable get", "transaction"] as const;
 const CASES = [1, 64].flatMap((concurrency) => {
-  return (["put", "get"] as const).map((operation) => ({ operation, concurrency }));
+  return OPERATIONS.map((operation) => ({ operation, concurrency }));
 });
 const WARM_UP_ROUNDS = 3;
 

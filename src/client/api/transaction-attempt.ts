@@ -78,6 +78,7 @@ export class TransactionAttempt {
   readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
   /** A key that was read in two versions has two checks, of which one must fail. */
   readonly #checks: Map<string, AtomicCheck> = new Map();
+  readonly #valueChecks: Set<AtomicCheck> = new Set();
   readonly #writes: Map<Key, KeyWrites> = new Map();
   readonly #appended: (readonly AtomicItem[])[] = [];
   readonly #valueReads: Map<Key, ValueReads> = new Map();
@@ -100,6 +101,11 @@ export class TransactionAttempt {
 
   get hasWrites(): boolean {
     return this.#writes.size > 0 || this.#appended.some((items) => items.length > 0);
+  }
+
+  /** Whether the check is that of a get which has found a value. */
+  isOfValue(check: AtomicCheck): boolean {
+    return this.#valueChecks.has(check);
   }
 
   /** Runs the application's callback, and refuses the calls that it makes without the attempt. */
@@ -309,7 +315,9 @@ export class TransactionAttempt {
     if (read !== undefined) return read;
     read = this.#request({}, async (options) => {
       const current = this.#known?.get(key) ?? (await this.#get(key, options));
-      this.addCheck({ key, version: current.version });
+      const check = { key, version: current.version };
+      if (current.values.length > 0) this.#valueChecks.add(check);
+      this.addCheck(check);
       return current;
     });
     this.#reads.set(key, read);

@@ -17,6 +17,7 @@ import {
   type TurnRequest,
 } from "../../core/protocol/atomic-batch.ts";
 import { type BatchPart, homeKeyOf, partsOf, turnIdIn } from "../../core/protocol/batch-parts.ts";
+import { SCOPES_MAX } from "../../core/protocol/cross-partition.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
 import { partitionerOf } from "../request/declared-settings.ts";
@@ -25,9 +26,6 @@ import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { KeyQueue } from "./key-queue.ts";
 import type { BucketRef } from "./key-request.ts";
 import type { Conflict, KeyRead, TransactionAttempt } from "./transaction-attempt.ts";
-
-/** A shared turn is brief, so a reader whose claims have taken this long makes them again. */
-const CLAIMS = { slowMs: 200, passesMax: 3 };
 
 interface TurnJob {
   readonly bucket: BucketRef;
@@ -96,8 +94,14 @@ export class TransactionTurns {
     parts: readonly BatchPart[],
     turn: TurnRequest,
   ): Promise<Conflict | undefined> {
+    // Rule X1: The version of an absent key or a range can return, so only a hold shows that such
+    // a check was true at the same time as the others.
+    const hasOnlyValues = batch.checks.every((check) => attempt.isOfValue(check));
+    const isCheckedApart = hasOnlyValues && batch.items.length === 0 && parts.length <= SCOPES_MAX;
     for (let { isRerun } = turn; ; isRerun = true) {
-      const answer = await this.#sendOnce(attempt, batch, { ...turn, isRerun });
+      const answer = await (isCheckedApart
+        ? this.#checkApart(attempt, batch, parts, turn)
+        : this.#sendOnce(attempt, batch, { ...turn, isRerun }));
       // A part that has run has ended its turn.
       if (answer === undefined) for (const { scope } of parts) this.#claims?.delete(scope);
       await this.endClaims();
@@ -111,7 +115,28 @@ export class TransactionTurns {
     }
   }
 
-  /** The claims are made in the order of the scopes, so no two transactions wait for each other. */
+  /**
+   * Checks values in all scopes at once, without holds. The version of a value never returns, so
+   * each one was current from its read until its check, and all of them were when the checks began.
+   */
+  async #checkApart(
+    attempt: TransactionAttempt,
+    whole: AtomicBatch,
+    parts: readonly BatchPart[],
+    turn: TurnRequest,
+  ): Promise<Answer> {
+    const check = async ({ scope, checks, items }: BatchPart): Promise<readonly FailedCheck[]> => {
+      const request = { ...turn, id: turnIdIn(scope, turn.id), turnMs: 0 };
+      const answer = await this.#sendInTurn(attempt, { checks, items }, request);
+      this.#claims?.delete(scope);
+      return (answer ?? []).map((each) => {
+        return { ...each, index: whole.checks.indexOf(checks[each.index]!) };
+      });
+    };
+    const failedChecks = (await Promise.all(parts.map(check))).flat();
+    return failedChecks.length === 0 ? undefined : failedChecks;
+  }
+
   async #claimAll(
     attempt: TransactionAttempt,
     { items }: AtomicBatch,
@@ -120,28 +145,37 @@ export class TransactionTurns {
   ): Promise<{ readonly current: Conflict; readonly hasChanged: boolean }> {
     const clock = clockOf(this.#job.bucket.scope);
     const waitsSince = (this.#waitsSince ??= clock.now());
-    for (let pass = 1; ; pass++) {
-      const current = new Map<Key, KeyRead>();
-      let [hasChanged, firstAt] = [false, Infinity];
-      for (const { scope, checks, items: own } of parts) {
-        const written = own.length > 0 ? own : items.slice(0, 1);
-        const batch = { checks, items: [], claim: [...new Set(written.map(({ key }) => key))] };
-        // The turn must outlast the claims in all later scopes.
-        const request = { ...turn, id: turnIdIn(scope, turn.id), turnMs: TURN_MS_MAX };
-        const waitedMs = Math.floor(clock.now() - waitsSince);
-        const found = await this.#sendInTurn(attempt, batch, { ...request, waitedMs });
-        const end = () => this.#sendOnce(attempt, batch, { ...request, turnMs: 0 });
-        (this.#claims ??= new Map()).set(scope, end);
-        firstAt = Math.min(firstAt, clock.now());
-        addValues(current, batch, found ?? []);
-        hasChanged ||= !!found?.some(
-          (each) => !isSameVersion(each.version, checks[each.index]!.version),
-        );
-      }
-      const isSlow = items.length === 0 && clock.now() - firstAt > CLAIMS.slowMs;
-      if (!isSlow || pass === CLAIMS.passesMax) return { current, hasChanged };
-      await this.endClaims();
+    const requestOf = (scope: number, turnMs: number): TurnRequest => {
+      const waitedMs = Math.floor(clock.now() - waitsSince);
+      return { id: turnIdIn(scope, turn.id), isRerun: true, waitedMs, turnMs };
+    };
+    const current = new Map<Key, KeyRead>();
+    let hasChanged = false;
+    const claim = async ({ scope, checks, items: own }: BatchPart): Promise<void> => {
+      const written = own.length > 0 ? own : items.slice(0, 1);
+      const batch = { checks, items: [], claim: [...new Set(written.map(({ key }) => key))] };
+      // The turn must outlast the claims in all other scopes.
+      const found = (await this.#sendInTurn(attempt, batch, requestOf(scope, TURN_MS_MAX))) ?? [];
+      const end = () => this.#sendOnce(attempt, batch, requestOf(scope, 0));
+      (this.#claims ??= new Map()).set(scope, end);
+      addValues(current, batch, found);
+      hasChanged ||= found.some(
+        ({ index, version }) => !isSameVersion(version, checks[index]!.version),
+      );
+    };
+    // Writers take their turns in the order of the scopes, so no two of them wait for each other.
+    if (items.length > 0) for (const part of parts) await claim(part);
+    else {
+      // The turns of a reader would expire while it waits in one scope for the writes to get their
+      // share of the time. It therefore does that first, with turns that end at once.
+      const awaitShare = ({ scope, checks }: BatchPart): Promise<Answer> => {
+        const batch = { checks: checks.slice(0, 1), items, claim: [] };
+        return this.#sendInTurn(attempt, batch, { ...requestOf(scope, 1), isRerun: false });
+      };
+      await Promise.all(parts.map(awaitShare));
+      await Promise.all(parts.map(claim));
     }
+    return { current, hasChanged };
   }
 
   /** Sends a batch of one scope until it has had its turn. */

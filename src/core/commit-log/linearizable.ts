@@ -30,9 +30,16 @@ import type { HeldScope } from "../plans/held-scopes.ts";
 import type { Commit, Plan, PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
 import { STILL_WAITING, transactionOf } from "../plans/turns.ts";
+import { writtenItemsOf } from "../protocol/atomic-batch.ts";
 import type { CallReply } from "../protocol/call-id.ts";
 import { type Failed, failed, KEYS_BUSY_DETAIL, type Outcome } from "../protocol/outcomes.ts";
-import { type ClientRequest, NO_COMMANDS, resolvesHold, stepOf } from "../protocol/requests.ts";
+import {
+  type ClientRequest,
+  isReadOnly,
+  NO_COMMANDS,
+  resolvesHold,
+  stepOf,
+} from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
 import type { RequestChanges } from "../quorum/env.ts";
@@ -211,22 +218,26 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   #holdOf({ holds }: Term): HeldScope | undefined {
     const { request } = this.admitted;
-    return resolvesHold(request)
-      ? undefined
-      : holds.ofKey(this.env.layout().partitioner, request.key);
+    const held = holds.ofKey(this.env.layout().partitioner, request.key);
+    if (held === undefined || resolvesHold(request)) return undefined;
+    const isRead = onlyReads(request) && stepOf(request) === undefined;
+    // Rule X2: Without an intent the rows are current, and only a change can fail a check.
+    return isRead && held.hold.buckets.length === 0 ? undefined : held;
   }
 
   /** The hold resumes its waiters at intervals too (`cross-partition/steps.ts`). */
   #awaitRelease(now: Instant, held: HeldScope): void {
     const waitedMs = now - (this.#heldSince ??= now);
-    const isLate = waitedMs >= HOLD_MS.part && stepOf(this.admitted.request) !== undefined;
-    if (!isLate && now < held.since + HOLD_MS.stuck) {
-      const { deadline } = this;
-      this.env.deadlines.set(deadline, Math.min(deadline.dueMs, this.#deadlineAt));
-      this.admitted.timer.begin(now, "hold");
-      return this.keys.awaitHold(now, held.waiters);
+    if (now >= held.since + HOLD_MS.stuck) return this.#failHeld(now);
+    const { env, admitted, deadline } = this;
+    if (waitedMs >= HOLD_MS.part && stepOf(admitted.request) !== undefined) {
+      // A transaction then claims its turns, which it gets in the order of its arrival.
+      if (transactionOf(admitted) !== undefined) return this.finish(now, STILL_WAITING);
+      return this.#failHeld(now);
     }
-    this.#failHeld(now);
+    env.deadlines.set(deadline, Math.min(deadline.dueMs, this.#deadlineAt));
+    admitted.timer.begin(now, "hold");
+    this.keys.awaitHold(now, held.waiters, !onlyReads(admitted.request));
   }
 
   #failHeld(now: Instant): void {
@@ -332,7 +343,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const expired = this.expiredKeys(reads.keys, reads.runAtMs);
     for (const key of expired) {
       const held = term.holds.ofKey(this.env.layout().partitioner, key);
-      // Rule X2: The key is in another scope than the request, and an intent may keep it alive.
+      // Rule X2: An intent may keep the key alive, or its holder may have seen it as live.
       if (held !== undefined) return this.#awaitRelease(now, held);
     }
     const written = plan.writes(this);
@@ -684,6 +695,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.#freeEntries?.();
     this.#staged = this.#freeEntries = undefined;
   }
+}
+
+function onlyReads({ operation, body }: ClientRequest): boolean {
+  return operation === "batch" ? writtenItemsOf(body).length === 0 : isReadOnly(operation);
 }
 
 function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number): AdmittedRequest {

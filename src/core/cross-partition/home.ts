@@ -106,6 +106,8 @@ export class HomePlan implements Plan {
   #failure: Failed | undefined = undefined;
   /** Why a participant has refused its items. The batch fails for it only if all checks hold. */
   #refusal: Failed | undefined = undefined;
+  /** The part that has met the turn of another transaction, until the home waits for that. */
+  #blockedPart: BatchPart | undefined = undefined;
 
   /** The request of `admitted` has only the home's part. */
   constructor(homes: Homes, admitted: AdmittedRequest, batch: DividedBatch) {
@@ -127,9 +129,13 @@ export class HomePlan implements Plan {
   }
 
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
-    if (this.#failure !== undefined) return this.#failure;
-    if (this.#phase === "new") return this.#begin(now, write);
-    return this.#phase === "prepared" ? this.#decide(now, write) : undefined;
+    let result: Commit | Outcome | undefined = this.#failure;
+    if (this.#phase === "new") result = this.#begin(now, write);
+    else if (this.#phase === "prepared") result = this.#decide(now, write);
+    // A transaction claims its own turns after a refusal. A plain batch cannot.
+    if (result !== STILL_WAITING || this.#batch.whole.turn !== undefined) return result;
+    this.#awaitTurn(now, write);
+    return undefined;
   }
 
   onCommitted(now: Instant): void {
@@ -224,6 +230,20 @@ export class HomePlan implements Plan {
     write.proceed(now);
   }
 
+  /** Waits without any hold, like a write of the refused part, and then starts a new attempt. */
+  #awaitTurn(now: Instant, write: PlannedWrite): void {
+    const { env, steps } = this.#homes;
+    const part = this.#blockedPart;
+    if (part === undefined) return env.restart(now, this.#id);
+    [this.#blockedPart, this.#failure] = [undefined, STILL_WAITING];
+    this.end(now, STILL_WAITING);
+    const claim = part.items.map(({ key }) => key);
+    const turn = { id: this.#id, isRerun: true, waitedMs: 0, turnMs: 1 };
+    const wait = new KeyHold(-Infinity);
+    write.keys.awaitHold(now, wait);
+    steps.send(claim[0]!, { checks: [], items: [], turn, claim }, {}, (at) => wait.release(at));
+  }
+
   /** Step 3: Plans the home's part and the decision, which most attempts without writes omit. */
   #decide(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     const { env, admitted } = write;
@@ -284,16 +304,19 @@ export class HomePlan implements Plan {
   }
 
   /** Turns the failure of a part into that of the batch, which has certainly not committed. */
-  #inBatch(failure: Failed, { checks }: BatchPart): Failed {
+  #inBatch(failure: Failed, part: BatchPart): Failed {
     const { code, detail, context } = failure;
     if (UNREACHED.has(code)) return unreached();
     // The caller would take the epoch in this failure for that of the home's bucket.
     if (code === "KIND_MISMATCH") return failed(code, detail);
     if (code !== "CONFLICT") return failure;
-    if (context.length === 0) return STILL_WAITING;
+    if (context.length === 0) {
+      this.#blockedPart = part;
+      return STILL_WAITING;
+    }
     const all = this.#batch.whole.checks;
     const failedChecks = decodeConflict(context)!.map((check) => {
-      return { ...check, index: all.indexOf(checks[check.index]!) };
+      return { ...check, index: all.indexOf(part.checks[check.index]!) };
     });
     return conflictOf(all, failedChecks);
   }

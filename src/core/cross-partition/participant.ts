@@ -61,7 +61,8 @@ export class PreparePlan implements Plan {
     if (intent !== undefined && "kind" in intent) return intent;
     const { attempt, decisionKey, scope } = this.#step;
     const buckets = [...new Set(changes.map(({ key }) => bucketOf(key)))];
-    const held = new HeldScope({ attempt, decisionKey, scope, buckets }, now, changes);
+    const budget = write.env.turns.budgetOf(write.admitted);
+    const held = new HeldScope({ attempt, decisionKey, scope, buckets }, now, changes, budget);
     // Rule X13: The decision must not reach a backup that lacks the intent.
     this.awaitsJournals = intent !== undefined;
     // Rule X1: The checks must hold until the decision, so a part without changes is held too.

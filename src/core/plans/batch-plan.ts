@@ -62,7 +62,7 @@ import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type Reads } from "./prepare.ts";
 import type { PreparedRow } from "./prepared-key.ts";
 import { commandRunOf, runOnView } from "../quorum/reads/read-outcomes.ts";
-import { TurnWait } from "./turns.ts";
+import { STILL_WAITING, TurnWait } from "./turns.ts";
 import {
   clearsChunks,
   isOverwrite,
@@ -166,7 +166,14 @@ export class BatchPlan implements Plan {
       views.set(key, opened);
     }
     const conflict = this.check(write, views);
-    if (this.#turn !== undefined && (conflict === undefined || conflict.code === "CONFLICT")) {
+    if (this.#batch.step !== undefined) {
+      if (conflict === undefined && env.turns.refuses(now, admitted, this.#writes)) {
+        return STILL_WAITING;
+      }
+    } else if (
+      this.#turn !== undefined &&
+      (conflict === undefined || conflict.code === "CONFLICT")
+    ) {
       const answer = this.#turn.ask(now, write, this.#writes, conflict ? this.#batch.checks : []);
       if (answer !== "go") return answer;
     }

@@ -9,7 +9,7 @@ import { scopeOf } from "../model/ring/scope.ts";
 import type { Partitioner } from "../model/ring/slot.ts";
 import { NO_HOLDS, type ScopeHold } from "../protocol/cross-partition.ts";
 import type { RowChange } from "../protocol/row-change.ts";
-import { KeyHold } from "./key-hold.ts";
+import { KeyHold, type ReadBudget } from "./key-hold.ts";
 
 export class HeldScope {
   readonly hold: ScopeHold;
@@ -18,11 +18,18 @@ export class HeldScope {
   /** The deltas of the intent, unless an earlier term has planned them. */
   readonly changes: readonly RowChange[] | undefined;
   /** The requests that wait for the scope. */
-  readonly waiters: KeyHold = new KeyHold(-Infinity);
+  readonly waiters: KeyHold;
   /** Each is called once, when the hold or its term ends. */
   readonly onReleased: (() => void)[] = [];
 
-  constructor(hold: ScopeHold, since: Instant, changes?: readonly RowChange[]) {
+  /** The hold of a reader has a `budget`. */
+  constructor(
+    hold: ScopeHold,
+    since: Instant,
+    changes?: readonly RowChange[],
+    budget?: ReadBudget,
+  ) {
+    this.waiters = new KeyHold(-Infinity, budget);
     this.hold = hold;
     this.since = since;
     this.changes = changes;

@@ -14,6 +14,8 @@ import type { Instant } from "../base/instant.ts";
 export const BRIEF_HOLD_MS = 500;
 /** After writes have waited for readers, they are undisturbed for this multiple of that time. */
 const FREE_RATIO = 2;
+/** How long before the end of that time a reader of several scopes may take a further turn. */
+const ADVANCE_MS = FREE_RATIO * BRIEF_HOLD_MS;
 
 type Callback = (now: Instant) => void;
 
@@ -32,13 +34,21 @@ export class ReadBudget {
     return this.#awaitedHolds > 0 ? Math.max(this.#freeAt, now + 1) : this.#freeAt;
   }
 
+  /**
+   * Like `freeAt`, for a reader whose turns in other scopes would expire while it waits. It takes
+   * its time in advance, so the share of the writes stays the same.
+   */
+  advanceAt(now: Instant): Instant {
+    return this.freeAt(now) - ADVANCE_MS;
+  }
+
   /** Changes the number of holds for which writes wait. */
   count(now: Instant, change: number): void {
     const since = this.#countedUntil;
     if (this.#awaitedHolds > 0) {
-      const freeAt = Math.max(this.#freeAt, since) + (1 + FREE_RATIO) * (now - since);
       // Only a pause of this node makes a wait longer than a hold.
-      this.#freeAt = Math.min(freeAt, now + FREE_RATIO * BRIEF_HOLD_MS);
+      const waitedMs = Math.min(now - since, BRIEF_HOLD_MS);
+      this.#freeAt = Math.max(this.#freeAt, now - waitedMs) + (1 + FREE_RATIO) * waitedMs;
     }
     this.#countedUntil = now;
     this.#awaitedHolds += change;
@@ -56,6 +66,7 @@ export class KeyHold {
   isOfRunningProgram = false;
   readonly #waiters: Callback[] = [];
   readonly #budget: ReadBudget | undefined;
+  #delaysWrite = false;
 
   /** The hold of a reader has a `budget`. */
   constructor(arrival: number, budget?: ReadBudget) {
@@ -78,13 +89,16 @@ export class KeyHold {
   }
 
   /** Calls `resume` at the release, in the order of these calls. */
-  enqueue(now: Instant, resume: Callback): void {
-    if (this.#waiters.push(resume) === 1) this.#budget?.count(now, 1);
+  enqueue(now: Instant, resume: Callback, isWrite = true): void {
+    this.#waiters.push(resume);
+    if (isWrite && !this.#delaysWrite) this.#budget?.count(now, 1);
+    this.#delaysWrite ||= isWrite;
   }
 
   release(now: Instant): void {
     this.isActive = false;
-    if (this.#waiters.length > 0) this.#budget?.count(now, -1);
+    if (this.#delaysWrite) this.#budget?.count(now, -1);
+    this.#delaysWrite = false;
     for (const resume of this.#waiters.splice(0)) resume(now);
   }
 }

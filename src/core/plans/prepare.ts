@@ -189,8 +189,8 @@ export class PreparedKeys implements PrepareState {
   }
 
   /** Calls `onReady` at the release of the hold. */
-  awaitHold(now: Instant, hold: KeyHold): void {
-    hold.enqueue(now, this.#waitFor("hold"));
+  awaitHold(now: Instant, hold: KeyHold, isWrite?: boolean): void {
+    hold.enqueue(now, this.#waitFor("hold"), isWrite);
   }
 
   /** Adds time that the plan has spent on work in other logs to its deadline. */

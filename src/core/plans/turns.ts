@@ -10,8 +10,8 @@
  * that only read share theirs, and wait only for the `ReadBudget` of their partition. They are in
  * no queue, so their number does not matter to a write.
  *
- * A transaction across partitions claims a turn in each of its scopes, in their order, before it
- * runs again. Its parts never wait for a turn. They are refused, and it then claims its own.
+ * A transaction across partitions claims a turn in each of its scopes before it runs again. A part
+ * of it does not wait for other turns, because its home may hold scopes. It is refused instead.
  *
  * A turn only delays writes. The checks alone decide whether a batch may commit, so a turn can
  * expire or be lost at any time. It ends early once a write has waited long enough.
@@ -20,6 +20,7 @@ import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../base/deadl
 import type { Instant } from "../base/instant.ts";
 import { bucketOf, type Key, keyspace, kindOf } from "../model/keys/key.ts";
 import {
+  type AtomicBatch,
   type AtomicCheck,
   TURN_MS_MAX,
   TURN_WAIT_MS_MAX,
@@ -74,22 +75,29 @@ export class Turns {
   }
 
   /** Returns a turn for which the request must wait before it writes the key. */
-  find(now: Instant, admitted: AdmittedRequest, key: Key): GrantedTurn | undefined {
+  find(
+    now: Instant,
+    admitted: AdmittedRequest,
+    key: Key,
+    skipsShared = false,
+  ): GrantedTurn | undefined {
     if (this.granted.size === 0 || now >= waitLimitOf(admitted)) return undefined;
     const id = transactionOf(admitted);
     for (const turn of this.of(admitted).turns) {
       // A transaction waits for the other writing ones in its queues.
       if (id !== undefined && (turn.id === id || !turn.isShared)) continue;
-      if (turn.covers(key)) return turn;
+      if (turn.covers(key) && !(skipsShared && turn.isShared)) return turn;
     }
     return undefined;
   }
 
   /** Returns the hold for which a write of these keys must wait, and limits its length. */
   holdOf(now: Instant, admitted: AdmittedRequest, writes: readonly Key[]): KeyHold | undefined {
-    if (this.granted.size === 0 || isPartOfTransaction(admitted)) return undefined;
+    // Rule X8: A reader takes its turns in any order, so it may be waiting for a scope that this
+    // part's home holds. A part of a plain batch does wait for writers, which keep the order.
+    const isPart = stepOf(admitted.request) !== undefined;
     for (const key of writes) {
-      const turn = this.find(now, admitted, key);
+      const turn = this.find(now, admitted, key, isPart);
       if (turn === undefined) continue;
       turn.endBy(waitLimitOf(admitted));
       // Two readers that have both gone on to write must not wait for each other.
@@ -98,6 +106,22 @@ export class Turns {
       return turn.hold;
     }
     return undefined;
+  }
+
+  /** Returns the budget for the hold of a part that only reads, unless it has a writer's turn. */
+  budgetOf(admitted: AdmittedRequest): ReadBudget | undefined {
+    const { items, turn } = admitted.request.body as AtomicBatch;
+    if (items.length > 0 || turn === undefined) return undefined;
+    return this.granted.get(turn.id)?.isShared === false ? undefined : this.of(admitted).budget;
+  }
+
+  /** Whether a part must be refused, because it would have to wait for a turn or for the budget. */
+  refuses(now: Instant, admitted: AdmittedRequest, writes: readonly Key[]): boolean {
+    if (writes.some((key) => this.find(now, admitted, key))) return true;
+    const { turn } = admitted.request.body as AtomicBatch;
+    // A rerun has claimed its turns, and goes on even if they have expired.
+    if (turn === undefined || turn.isRerun) return false;
+    return this.queuesOf(writes).length > 0 || (this.budgetOf(admitted)?.freeAt(now) ?? 0) > now;
   }
 
   /** Returns the keys and prefixes of the existing queues that a write of these keys affects. */
@@ -149,13 +173,6 @@ export class TurnWait implements DeadlineTarget {
     // This comes first, because after a pause of this node the prepared rows may be outdated.
     if (now >= this.#waitsUntil) return STILL_WAITING;
     const hasConflict = conflicted.length > 0 || this.#claim !== undefined;
-    // Rule X8: The owner of the turn may need a scope that the home of this part holds already.
-    if (isPartOfTransaction(write.admitted)) {
-      const isTaken =
-        writes.some((key) => turns.find(now, write.admitted, key)) ||
-        (!isRerun && turns.queuesOf(writes).length > 0);
-      return isTaken && !hasConflict ? STILL_WAITING : "go";
-    }
     // A rerun commits even if its turn has expired. Otherwise slow callbacks would only queue.
     if (hasConflict ? turnMs === 0 : isRerun) return "go";
     const affected = turns.queuesOf(writes);
@@ -172,7 +189,10 @@ export class TurnWait implements DeadlineTarget {
     }
     const partition = turns.of(write.admitted);
     const isFull = partition.turns.size >= PARTITION_TURNS_MAX;
-    const startsAt = !isShared ? now : isFull ? Infinity : partition.budget.freeAt(now);
+    const { budget } = partition;
+    const freeAt =
+      this.#claim !== undefined && isRerun ? budget.advanceAt(now) : budget.freeAt(now);
+    const startsAt = !isShared ? now : isFull ? Infinity : freeAt;
     if (place.blockers > 0 || startsAt > now) {
       const waitMs = Math.min(TURN_WAIT_MS_MAX, Math.max(0, write.keys.deadlineAt - now) / 2);
       this.#waitsUntil = Math.min(this.#waitsUntil, now + waitMs);
@@ -271,10 +291,6 @@ function waitLimitOf({ runsAt, deadlineAt }: AdmittedRequest): Instant {
 /** Returns the ID of the client transaction whose batch this is. */
 export function transactionOf({ request }: AdmittedRequest): number | undefined {
   return request.operation === "batch" ? request.body.turn?.id : undefined;
-}
-
-function isPartOfTransaction(admitted: AdmittedRequest): boolean {
-  return transactionOf(admitted) !== undefined && stepOf(admitted.request) !== undefined;
 }
 
 /** Returns the prefixes of the keys whose writes can fail a check, unless it checks one key. */

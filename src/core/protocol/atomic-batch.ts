@@ -54,7 +54,7 @@ export interface AtomicBatch {
 export interface TurnRequest {
   /** A random number that all batches of one transaction share. */
   readonly id: number;
-  /** Whether an earlier batch of the transaction has had a conflict. */
+  /** Whether an earlier batch has had a conflict. For a claim, whether one has had a turn. */
   readonly isRerun: boolean;
   /** The time since the client first sent this batch, which decides its place in the queues. */
   readonly waitedMs: number;
