@@ -36,7 +36,7 @@ export function testModel<Bounds extends Readonly<Record<string, number>>>(
   for (const [name, { bounds, controls, isOptional }] of Object.entries(searches)) {
     const isLeftOut = isOptional === true && !IS_FULL_SWEEP;
     const options = isLeftOut ? { skip: "runs only at full length: pass --seeds 200" } : SPIN;
-    test(`model: no state of ${name} violates an assertion`, options, async (t) => {
+    void test(`model: no state of ${name} violates an assertion`, options, async (t) => {
       const output = await search(t, path, { ...bounds, WITHOUT: 0 }, true);
       // A search that runs out of memory or depth reports no error either.
       assert.doesNotMatch(output, /not completed|depth too small|out of memory|MEMLIM/);
@@ -46,7 +46,7 @@ export function testModel<Bounds extends Readonly<Record<string, number>>>(
     });
 
     for (const [rule, smaller] of Object.entries(controls)) {
-      test(`model: the control without ${rule} violates an assertion`, options, async (t) => {
+      void test(`model: the control without ${rule} violates an assertion`, options, async (t) => {
         const reduced = { ...bounds, ...smaller };
         const output = await search(t, path, { ...reduced, WITHOUT: rule }, isLong(reduced));
         assert.match(output, /^pan:1: assertion violated (?!- invalid array index)/m);
@@ -54,7 +54,7 @@ export function testModel<Bounds extends Readonly<Record<string, number>>>(
     }
   }
 
-  test(`model: every rule that ${model}.pml can remove has a control`, () => {
+  void test(`model: every rule that ${model}.pml can remove has a control`, () => {
     const rules = /^mtype = \{([^}]+)\}/m.exec(readFileSync(path, "utf8"))![1]!.match(/\w+/g)!;
     const controlled = Object.values(searches).flatMap(({ controls }) => Object.keys(controls));
     assert.deepEqual(controlled.toSorted(), rules.toSorted());
