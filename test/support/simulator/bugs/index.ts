@@ -10,6 +10,7 @@ import { BLOCKING_BUGS } from "./blocking-bugs.ts";
 import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
+import { CROSS_PARTITION_BUGS } from "./cross-partition-bugs.ts";
 import { CROSS_PARTITION_HISTORY_BUGS } from "./cross-partition-history-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { BATCH_ACK_BUGS } from "./batch-ack-bugs.ts";
@@ -55,6 +56,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...COLLECTION_BUGS,
   ...BLOCKING_BUGS,
   ...TRANSACTION_BUGS,
+  ...CROSS_PARTITION_BUGS,
   ...CROSS_PARTITION_HISTORY_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,

@@ -32,6 +32,9 @@ import { knownOutcomes } from "./commands/known-outcomes.ts";
 import { logEntries } from "./commit-log/log-entries.ts";
 import { logResponses } from "./commit-log/log-responses.ts";
 import { logVotes } from "./commit-log/log-votes.ts";
+import { decisions } from "./cross-partition/decisions.ts";
+import { heldScopes } from "./cross-partition/held-scopes.ts";
+import { journaledSteps } from "./cross-partition/journaled-steps.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./storage/monotonic-identity.ts";
 import { placement } from "./storage/placement.ts";
@@ -101,6 +104,9 @@ export const LOG_CHECKERS: readonly CheckerFactory[] = [
   logVotes,
   logEntries,
   logResponses,
+  heldScopes,
+  decisions,
+  journaledSteps,
   serializability,
 ];
 

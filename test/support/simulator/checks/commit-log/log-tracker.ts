@@ -262,7 +262,8 @@ export function nameOf(sequence: number, entry: LogEntry): string {
   for (const { delta } of entry.rows) add(delta);
   add(entry.replies);
   const keys = entry.rows.map(({ key }) => key);
-  const fields = [entry.token, entry.fenceMs, entry.stamp, entry.groupSizes, keys, hash];
+  const holds = entry.holds.map(({ scope, attempt }) => [scope, attempt]);
+  const fields = [entry.token, entry.fenceMs, entry.stamp, entry.groupSizes, keys, hash, holds];
   return `entry ${sequence} ${JSON.stringify(fields)}`;
 }
 
