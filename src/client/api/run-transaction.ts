@@ -97,14 +97,7 @@ async function runAttempt<Result>(
   const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
   if ("result" in ended && attempt.hasWrites) {
-    try {
-      conflict = await turns.send(attempt, batch, turn);
-    } catch (error) {
-      // The items of one part can fail before the checks of a later part have run.
-      if (!isFailureOfItem(error) || !turns.isDivided(batch)) throw error;
-      conflict = await turns.send(attempt, onlyChecks, turn);
-      ended = { error };
-    }
+    conflict = await turns.send(attempt, batch, turn);
   } else if (isValidated) conflict = await turns.send(attempt, onlyChecks, turn);
   else if (turn.isRerun && failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
@@ -119,10 +112,6 @@ async function runAttempt<Result>(
 function dependsOnData(error: unknown): boolean {
   if (!GrammeError.is(error)) return true;
   return ["WRONG_TYPE", "NOT_A_NUMBER", "INVALID_ARGUMENT", "CODEC_FAILED"].includes(error.code);
-}
-
-function isFailureOfItem(error: unknown): boolean {
-  return GrammeError.is(error) && (dependsOnData(error) || error.code === "UNIQUE_VIOLATION");
 }
 
 function contended(key: Key | undefined): GrammeError {

@@ -48,10 +48,6 @@ export class TransactionTurns {
     this.#job = job;
   }
 
-  isDivided(batch: AtomicBatch): boolean {
-    return this.#partsOf(batch) !== undefined;
-  }
-
   /** Returns undefined if the checks of the batch have held. */
   async send(
     attempt: TransactionAttempt,

@@ -134,6 +134,7 @@ export class HomePlan implements Plan {
     else if (this.#phase === "prepared") result = this.#decide(now, write);
     // A transaction claims its own turns after a refusal. A plain batch cannot.
     if (result !== STILL_WAITING || this.#batch.whole.turn !== undefined) return result;
+    if (this.#blockedPart?.items.length === 0) return result;
     this.#awaitTurn(now, write);
     return undefined;
   }
