@@ -131,7 +131,8 @@ export class JournalAppender {
     const selected: [Journal, readonly JournalRow[]][] = [];
     const { on, backups } = this.#store;
     for (const [bucket, journal] of backups) {
-      const own = bucket === undefined ? rows : rowsForBackupOf(bucket, rows);
+      const all = rows.map((row) => (row.delta ? { ...row, record: row.delta } : row));
+      const own = bucket === undefined ? all : rowsForBackupOf(bucket, all);
       if (own.length > 0) selected.push([journal, own]);
     }
     const isSingle = rows.length === 1;

@@ -39,6 +39,8 @@ export interface JournalRow {
   readonly paths: readonly string[];
   /** Set if a commit has removed the row because a request found it expired. */
   readonly isExpiry?: boolean;
+  /** The journal of a backup stores this in place of `record`. No read returns the field. */
+  readonly delta?: Uint8Array;
 }
 
 /** Identifies a group of a commit log. */

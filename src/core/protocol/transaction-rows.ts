@@ -87,13 +87,13 @@ export function rowsForBackupOf<Row extends { readonly key: Key; readonly record
   rows: readonly Row[],
 ): readonly Row[] {
   return rows
-    .filter(({ key }) => bucketOf(key) === bucket || isReserved(key))
+    .filter((row) => bucketOf(row.key) === bucket || isReserved(row.key))
     .map((row) => {
       const record = row.key.startsWith(INTENT_PREFIX) ? decodeRecord(row.record) : undefined;
       if (record === undefined) return row;
       const dots = record.dots.map((dot) => {
         const intent = decodeIntent(registerValue(dot));
-        const own = intent?.rows.filter(({ key }) => bucketOf(key) === bucket) ?? [];
+        const own = intent?.rows.filter((each) => bucketOf(each.key) === bucket) ?? [];
         const value = intent === undefined ? EMPTY_BYTES : encodeIntent({ ...intent, rows: own });
         return { ...dot, payload: registerPayload(registerTime(dot.payload), value) };
       });

@@ -537,7 +537,9 @@ export class Replica {
       const isOverwrite = this.#replacesRow({ partition, key }, delta);
       const before = this.#read(partition, key);
       if (before === DAMAGED) origin = "deltas";
-      rows.push(...(isOverwrite ? writtenRows : rowsAfter)(key, before, delta));
+      if (isOverwrite) rows.push(...writtenRows(key, before, delta));
+      // A repair may have brought this row a later commit, which a backup must not get in part.
+      else for (const after of rowsAfter(key, before, delta)) rows.push({ ...after, delta });
     }
     return rows.length === 0 ? undefined : { rows, stamp, origin, commit };
   }

@@ -6,6 +6,9 @@ import type { LogAccept } from "#src/core/commit-log/messages.ts";
 import { decodeEntries } from "#src/core/journal/entry.ts";
 import { WATCH_LEASE_MS } from "#src/core/journal/reads.ts";
 import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import { write } from "#src/core/protocol/messages.ts";
+import { intentKeyOf } from "#src/core/protocol/transaction-rows.ts";
+import { recordBytesOf } from "#src/core/storage/row.ts";
 import { BACKUP_LEASE_MS, SimulatedBackup } from "../../support/scenarios/simulated-backup.ts";
 import {
   ASKED_MS,
@@ -106,10 +109,15 @@ test("rule X13: a sole voter responds to a prepare only once its journal entry i
   const { sim, low, high, commit, holdResponses, settle } = cluster;
   const backup = new SimulatedBackup(sim);
   commit([put(low.key, "0"), put(high.key, "0")], { forMs: 1_000 });
+  backup.poll();
   sim.node(low.leader).slowDisk(50);
   const responses = holdResponses("prepare");
   const open = commit([put(low.key, "1"), put(high.key, "2")], { forMs: 0 });
   assert.ok(sim.runUntil(() => responses.messages.length > 0, { within: 1_000 }));
+  // A read returns only durable entries. A crash would date any other one after the decision.
+  const keys = readJournal(cluster, low.leader, "*", BACKUP_LEASE_MS);
+  assert.equal(keys.at(-1), intentKeyOf(sim.layout.partitioner, low.scope));
+  assert.equal(keys.filter((key) => key === keys.at(-1)).length, 3, "an intent, its end, and this");
   responses.release();
   assert.equal(open.result, "result");
   sim.node(low.leader).crash({ crashScope: "machine" });
@@ -126,6 +134,26 @@ test("rule X13: a step waits for the journals if a backup reads only its followe
     readJournal(cluster, node, `*${BUCKET}`, BACKUP_LEASE_MS);
   }
   assert.equal(endsWithoutEntry(cluster), false);
+});
+
+test("backups: a repair does not put a part of a later commit into an earlier one", async () => {
+  const { sim, low, commit, hold, read, stored, settle } = transactionCluster(SMALL);
+  const backup = new SimulatedBackup(sim);
+  const [first, second] = [low.key, low.keyOf("b")];
+  const behind = sim.replicas(first)[2]!;
+  const entries = hold({ kind: "log-accept", to: behind });
+  for (const value of ["1", "2"]) commit([put(first, value), put(second, value)], { forMs: 30 });
+  const record = recordBytesOf(sim.row(low.leader, first) as Uint8Array);
+  const repair = write(1, sim.layout.epochOf(low.partition), 0, 1e15, first, record);
+  sim.network.send(sim.nodes.indexOf(low.leader), sim.nodes.indexOf(behind), repair);
+  sim.runFor(10);
+  assert.deepEqual([stored(first, behind), stored(second, behind)], ["2", undefined]);
+  sim.node(low.leader).crash();
+  entries.stop();
+  assert.equal(read(second), "2");
+  backup.catchUp();
+  assert.deepEqual(await statesOf(backup, first, second), ["11", "22"]);
+  settle();
 });
 
 test("backups: the steps wait after a restart too, and no longer once the lease has ended", () => {
