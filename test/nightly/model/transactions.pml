@@ -179,8 +179,8 @@ proctype leader(byte n) {
   :: d_step { onFinish(1, applies[1], APPLY) } :: d_step { onFinish(1, drops[1], DROP) }
   :: d_step { onFinish(2, applies[2], APPLY) } :: d_step { onFinish(2, drops[2], DROP) }
   :: d_step { puts && !proposal[n] && !IS_HELD(n, X2_PUT); puts--; proposal[n] = PUT }
-  :: d_step { /* A range shows only the rows, which must have the whole history. */
-       !IS_HELD(n, X2_READ) && rows[n] != history[n]; assert(false) }
+  :: d_step { /* A range waits only for an intent, and shows the rows. They must be complete. */
+       !(IS_HELD(n, X2_READ) && HAS_INTENT(n)) && rows[n] != history[n]; assert(false) }
   :: d_step { /* The proposal is chosen and merged. */
        proposal[n]; nextEntry(n); each = proposer[n];
        WHEN(proposal[n] == PUT, record(0, n); merge(0, n));

@@ -1,7 +1,7 @@
 /**
  * Checker `held-scopes`: every chosen entry lists exactly the scopes that are prepared and not
- * finished. Nothing but its own finish changes a held scope, no response shows one, and every hold
- * ends once the faults have.
+ * finished. Nothing but its own finish changes a held scope, no response shows one that has an
+ * intent, and every hold ends once the faults have.
  */
 import type { LogEntry } from "#src/core/commit-log/messages.ts";
 import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
@@ -32,7 +32,8 @@ type Holders = readonly (PartRecord | undefined)[];
 
 class HeldScopesChecker extends AttemptChecker implements AttemptListener {
   readonly id = "held-scopes";
-  readonly rule = "a prepared scope stays held, unread and unchanged until its finish";
+  readonly rule =
+    "a prepared scope stays held and unchanged until its finish, which no read misses";
   /** By the node, the sender and the ID of the request. */
   readonly #arrivals: Map<string, Holders> = new Map();
 
@@ -148,7 +149,8 @@ class HeldScopesChecker extends AttemptChecker implements AttemptListener {
     if (holders === undefined || outcome.kind === "failed") return;
     this.logs.update();
     for (const holder of holders.slice(0, 1 + laterOutcomesOf(outcome).length)) {
-      if (holder === undefined || !this.isIntact(holder)) continue;
+      // Without an intent, the rows have every acknowledged write, as a linearizable read needs.
+      if (!holder?.intent.length || !this.isIntact(holder)) continue;
       this.expect(holder.finish !== undefined, "X2", holder.partition, () => {
         return `${node} answered a request while ${nameOfPart(holder)} held its key`;
       });

@@ -33,7 +33,7 @@ class JournaledStepsChecker extends AttemptChecker implements AttemptListener, L
   /** The last chosen entry of each partition, and whether a backup reads one of its voters. */
   readonly #last: { readonly sequence: number; isBackedUp: boolean }[] = [];
 
-  /** A sole voter has no other journal to wait for. */
+  /** A sole voter is a majority by itself. */
   onProposed(proposal: ProposalRecord): void {
     if (!proposal.entry.rows.some(({ key }) => isReserved(key))) return;
     const voters = proposal.term.layout.holders(proposal.term.partition).all;
