@@ -21,7 +21,8 @@
  *
  * `restored-states`, for the state that a backup restores at some moments after its scan:
  *
- *     batches   it has all puts of a batch or none, also if they are in two buckets
+ *     batches   it has all puts of a batch or none, also if they are in two buckets, or in several
+ *               scopes once it has applied the intents whose decisions it has
  *     moment    it has the puts that were acknowledged before, and none that began later; a
  *               linearizable put counts once it is in the rows of a second node
  *
@@ -43,11 +44,12 @@ import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { bucketOf, type Key, headerKeyOf } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
+import { decodeDecision, decodeIntent, INTENT_PREFIX } from "#src/core/protocol/transaction-rows.ts";
 import { type JournalEntry, NO_STAMP } from "#src/core/journal/entry.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
-import { tagOf, writesOf } from "#src/sim/cluster/commands.ts";
+import { writesOf } from "#src/sim/cluster/commands.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { ArchiveRecord, FeedRecord } from "#src/sim/cluster/journal-history.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
@@ -373,7 +375,7 @@ class RestoreChecker extends BaseChecker {
         for (const row of rows) merge(state, row);
         if (time < first.time) continue;
         this.#checkBatches(archive, state, rows, time);
-        this.#checkTransactions(transactions, state, time);
+        this.#checkTransactions(transactions, withDecidedIntents(state), time);
       }
     }
   }
@@ -422,7 +424,7 @@ class RestoreChecker extends BaseChecker {
     }
   }
 
-  /** Returns the puts of each batch that writes two buckets. */
+  /** Returns the puts of each batch that writes two buckets or several scopes. */
   #transactionsSince(since: number): readonly (readonly HistoryEntry[])[] {
     return this.run.commandHistory.flatMap((entry) => {
       const { call } = entry;
@@ -431,8 +433,7 @@ class RestoreChecker extends BaseChecker {
         return { ...call, key: keyIn(call.bucket, write.key), value: write.value };
       });
       const buckets = new Set(puts.map(({ key }) => bucketOf(key)));
-      const tags = new Set(writesOf(entry).map(([{ key }]) => tagOf(key)));
-      return buckets.size > 1 && tags.size === 1 && call.invokedAt > since ? [puts] : [];
+      return (buckets.size > 1 || entry.isDivided) && call.invokedAt > since ? [puts] : [];
     });
   }
 
@@ -493,6 +494,22 @@ type State = Map<Key, CausalRecord>;
 
 function merge(state: State, { key, record }: ArchiveRecord["base"][number]): void {
   state.set(key, (state.get(key) ?? EMPTY_RECORD).join(decodeRecord(record)!));
+}
+
+/** Rule X13: A state can lie between the decision of a transaction and its finishes. */
+function withDecidedIntents(state: State): State {
+  const valuesOf = (key: Key) => valueDots(state.get(key) ?? EMPTY_RECORD).map(registerValue);
+  const decided = [...state.keys()]
+    .filter((key) => key.startsWith(INTENT_PREFIX))
+    .flatMap((key) => valuesOf(key).map((value) => decodeIntent(value)!))
+    .filter(({ attempt, decisionKey }) => {
+      return valuesOf(decisionKey).some((value) => decodeDecision(value)!.attempt === attempt);
+    });
+  const resolved = decided.length === 0 ? state : new Map(state);
+  for (const { key, delta } of decided.flatMap(({ rows }) => rows)) {
+    merge(resolved, { key, record: delta });
+  }
+  return resolved;
 }
 
 function baseState({ base }: ArchiveRecord): State {
