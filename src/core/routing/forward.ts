@@ -430,6 +430,9 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     liveness.onRequestSent(target);
     this.env.silence.watch(now, target, this);
     this.admitted.timer.onForwarded(target);
+    // The later replica may not know yet why this one passes, and would send the request back.
+    const own = this.admitted.rules.isLinearizable ? replicas.indexOf(this.env.self) : -1;
+    if (own >= 0 && own < replica && this.#detour === undefined) this.#declined |= 1 << own;
     const envelope = {
       id,
       timeoutMs: Math.max(1, this.remainingMs(now)),

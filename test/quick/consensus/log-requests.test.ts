@@ -6,9 +6,10 @@ import { TermAgreement } from "#src/core/commit-log/agreement.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { OpenKeys } from "#src/core/plans/open-keys.ts";
 import { rowOfResult } from "#src/core/journal/written-row.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { callCluster, type RequestFields, resent } from "../../support/scenarios/log-calls.ts";
-import { KEY } from "../../support/scenarios/log-cluster.ts";
+import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 
 const ACCEPTANCES = { kind: "log-accepted" } as const;
 
@@ -253,5 +254,17 @@ test("log requests: only the entry in flight is unknown after a majority has gon
   for (const node of [second, third]) sim.node(node).resume();
   sim.runFor(1_000);
   assert.equal(ask(first, "get"), "2");
+  check();
+});
+
+test("a request does not circle if only the first replica knows that it is degraded", (t) => {
+  const { sim, first, second, put, check } = logCluster();
+  const requests = t.mock.method(Coordinator.prototype, "request");
+  assert.equal(put(first, "old"), "ok");
+  const { liveness } = requests.mock.calls[0]!.this as Coordinator;
+  t.mock.method(liveness, "isDegraded", (node: string) => node === first);
+  const before = sim.eventCount("request-forwarded");
+  assert.equal(put(second, "new"), "ok");
+  assert.equal(sim.eventCount("request-forwarded") - before, 2);
   check();
 });
