@@ -10,7 +10,7 @@ import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { logCluster } from "../../support/scenarios/log-cluster.ts";
 import { targetedRun } from "../../support/simulator/bugs/targeted-run.ts";
 import { withCommands, withLinearizable } from "../../support/simulator/runner/command-run.ts";
-import { WINDOW_FAULTS } from "../../support/simulator/runner/narrow-windows.ts";
+import { LOG_FAULTS } from "../../support/simulator/runner/narrow-windows.ts";
 import { Nemesis, type NemesisOptions, NO_FAULTS } from "../../support/simulator/runner/nemesis.ts";
 import { drawRun } from "../../support/simulator/runner/swarm.ts";
 import { RandomWorkload } from "../../support/simulator/runner/workload.ts";
@@ -46,7 +46,7 @@ for (const [name, [settings, faults]] of Object.entries(VARIANTS)) {
       });
       const random = new Random(seed);
       const clients = new RandomWorkload(sim, random.fork("workload"), workload);
-      const windows = { intervalMsMean: 60, durationMsMax: 250, kinds: WINDOW_FAULTS };
+      const windows = { intervalMsMean: 60, durationMsMax: 250, kinds: LOG_FAULTS };
       const nemesis = new Nemesis(sim, random.fork("nemesis"), {
         ...NO_FAULTS,
         windows,

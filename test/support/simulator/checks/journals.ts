@@ -44,7 +44,11 @@ import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { bucketOf, type Key, headerKeyOf } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
-import { decodeDecision, decodeIntent, INTENT_PREFIX } from "#src/core/protocol/transaction-rows.ts";
+import {
+  decodeDecision,
+  decodeIntent,
+  INTENT_PREFIX,
+} from "#src/core/protocol/transaction-rows.ts";
 import { type JournalEntry, NO_STAMP } from "#src/core/journal/entry.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";

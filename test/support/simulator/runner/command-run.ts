@@ -17,7 +17,6 @@ const COMMANDS: CommandOptions = {
   failoverRate: 0.2,
   followerRate: 0.2,
 };
-const LINEARIZABLE_SHAPES = COMMANDS.shapes.flatMap((shape) => [shape, "spread"] as const);
 const PLAIN_OPERATIONS_MAX = 100;
 const LINEARIZABLE_KEYS_MAX = 3;
 const LEASE_BLOCK_MIN = 32;
@@ -107,11 +106,7 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
     contextRate: 0,
     sessionRate: 0,
   } as const;
-  const run = withCommands(withModel({ ...drawn, workload }), {
-    teams: [3, 4],
-    failoverRate: 0,
-    shapes: LINEARIZABLE_SHAPES,
-  });
+  const run = withCommands(withModel({ ...drawn, workload }), { teams: [3, 4], failoverRate: 0 });
   // With fewer than three voters, a majority does not survive the loss of one.
   const mayLoseData = Math.min(nodes, replicas) >= 3 && drawn.nemesis.dataLossNodes > 0;
   const losses = { dataLossNodes: mayLoseData ? nodes : 0, oneLossAtATime: true };
@@ -182,9 +177,15 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
   return withCommands({ ...drawn, simulation: { ...simulation, buckets } }, { shapes });
 }
 
+/** Adds transactions across partitions to a linearizable run. Apply this after the kinds of run. */
+export function withSpreadKeys(drawn: RunOptions): RunOptions {
+  const shapes = drawn.commands!.shapes.flatMap((shape) => [shape, "spread"] as const);
+  return withCommands(withThirdBucket(drawn), { shapes });
+}
+
 /**
- * Declares the further bucket of the groups with the shape `spread`, which is otherwise sharded.
- * Apply this after the kinds of run, because it takes its journal and its moves from the first.
+ * Declares the further bucket of the groups with the shape `spread`, which is otherwise sharded. It
+ * takes its journal and its moves from the first.
  */
 export function withThirdBucket(drawn: RunOptions): RunOptions {
   const { simulation, nemesis } = drawn;

@@ -19,7 +19,12 @@ import { isReserved } from "#src/core/model/buckets/catalogue.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
-const LOG_FAULTS = ["crash-before-sync", "vote-held", "entry-preempted", "cut-in-move"] as const;
+export const LOG_FAULTS = [
+  "crash-before-sync",
+  "vote-held",
+  "entry-preempted",
+  "cut-in-move",
+] as const;
 export const COMMIT_FAULTS = ["crash-in-commit", "preempted-in-commit"] as const;
 export const WINDOW_FAULTS: readonly WindowFault[] = [...LOG_FAULTS, ...COMMIT_FAULTS];
 

@@ -13,7 +13,7 @@ import {
   withOverwrites,
   withSecondBucket,
   withSingleFaults,
-  withThirdBucket,
+  withSpreadKeys,
   withOutagesInBucket,
   withPlannedOperations,
 } from "./command-run.ts";
@@ -180,7 +180,7 @@ export function drawRunOf(
   const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
   if (!run.workload.buckets.includes("linearizable")) return run;
   // A move would separate the two buckets.
-  return withThirdBucket(kinds.includes("moves") ? run : withSecondBucket(run));
+  return withSpreadKeys(kinds.includes("moves") ? run : withSecondBucket(run));
 }
 
 /** Draws the kinds of a mixed run. */
