@@ -33,6 +33,7 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "feed-skips-any-members": 14,
   "feed-trusts-old-entries": 3,
   "get-ignores-holds": 6,
+  "held-scope-written": 2,
   "journal-splits-buckets": 3,
   "last-copy-replaced": 2,
   "lease-before-durable": 4,
