@@ -29,7 +29,7 @@ import { inspect, parseArgs } from "node:util";
 const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds)\//];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
 const EXCLUSIVE = [
-  /\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/,
+  /\/linearizability\/(exactly-once|racing-writes|rolling-restart|transactions)\b/,
   /\/nightly\/(cluster\/regions|upgrade)\b/,
 ];
 /** The files that share one process with the rest of their folder. */

@@ -1,7 +1,7 @@
 /** Starts durable nodes with default settings, and controls the links between them. */
 import assert from "node:assert/strict";
 import { eventually } from "../../support/eventually.ts";
-import { GrowingCluster } from "../../support/clusters/growing-cluster.ts";
+import { GrowingCluster, type GrowingOptions } from "../../support/clusters/growing-cluster.ts";
 import { at, freePorts } from "../../support/ports.ts";
 import type { BlockedPorts } from "./silent-links.ts";
 
@@ -18,14 +18,14 @@ const SILENT_LINKS = new URL("./silent-links.js", import.meta.url).href;
 export async function startDefaultNodes(
   members: number,
   count: number,
-  cli?: string,
+  options: Pick<GrowingOptions, "cli" | "dirOf" | "joinOf"> = {},
 ): Promise<DefaultNodes> {
   const [redisPorts, httpPorts] = [await freePorts(count), await freePorts(count)];
   const cluster = await GrowingCluster.start(members, count, [], {
     hasDefaultSizes: true,
     ownArgs: (node) => ["--redis", at(redisPorts[node]!), "--http", at(httpPorts[node]!)],
     env: { NODE_OPTIONS: `--import ${SILENT_LINKS}` },
-    cli,
+    ...options,
   });
   return { cluster, redisPorts, httpPorts };
 }

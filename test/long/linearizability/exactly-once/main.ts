@@ -1,7 +1,7 @@
 /** Entry point of `npm run test:exactly-once`. See docs/internals/chaos-testing.md. */
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
-import { integer, NODES_MIN, refuse } from "../flags.ts";
+import { among, integer, NODES_MIN } from "../flags.ts";
 import {
   CLIENT_KINDS,
   DEFAULT_CLIENTS,
@@ -72,10 +72,4 @@ for (const nodes of sizes) {
     console.log(`  the slowest ${kind}: ${without} ms without a fault, ${ms} ms with one`);
   }
   if (!isClean) process.exitCode = 1;
-}
-
-function among(flag: string, text: string, allowed: readonly string[]): readonly string[] {
-  const names = text.split(",");
-  if (names.every((name) => allowed.includes(name))) return names;
-  return refuse(`${flag} must be among ${allowed.join()} (got ${text})`);
 }

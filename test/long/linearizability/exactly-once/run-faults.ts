@@ -1,7 +1,7 @@
 /** Injects one fault at a time into a new cluster, while callers check every reply. */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
-import { appendFileSync, mkdtempSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { inspect } from "node:util";
 import { connect, json, type Store } from "gramme/client";
 import type { Redis } from "ioredis";
-import { gramme, type RunningProcess } from "../../../support/clusters/cli.ts";
+import { gramme } from "../../../support/clusters/cli.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { type GrowingCluster, output } from "../../../support/clusters/growing-cluster.ts";
 import { redisConnection } from "../clients.ts";
@@ -54,7 +54,7 @@ export const CLIENT_KINDS: readonly string[] = ["dynamo", "linearizable", "redis
 
 export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   async kill(cluster, node, ms) {
-    await cluster.running(node).stop("SIGKILL");
+    await cluster.kill(node);
     await sleep(ms);
     await cluster.start(node);
   },
@@ -68,15 +68,13 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   "cut-outbound": cut((node, from) => from === node),
   /** This is a planned operation, so it excuses no unknown outcome. */
   async restart(cluster, node) {
-    await cluster.running(node).stop();
+    await cluster.stop(node);
     await cluster.start(node);
   },
   /** The node dies for good, and the next unused one takes its place. */
   async replace(cluster, node, ms) {
-    const spare = membersOf(cluster).at(-1)! + 1;
     const live = cluster.addresses[membersOf(cluster).find((each) => each !== node)!]!;
-    const running = cluster.launch(spare, ["--join", live]);
-    await eventually(`n${spare} waits`, () => output(running, /layout apply/), STEP_WITHIN_MS);
+    const spare = await launchSpare(cluster);
     await cluster.kill(node);
     await sleep(ms);
     const change = ["--add", `n${spare}=${cluster.addresses[spare]}`, "--remove", `n${node}`];
@@ -105,15 +103,11 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   const nodes = await startDefaultNodes(
     plan.nodes,
     plan.nodes + plan.faults.filter(({ kind }) => kind === "replace").length,
-    plan.isControl ? BLIND_RESEND : undefined,
+    { cli: plan.isControl ? BLIND_RESEND : undefined },
   );
   const { cluster } = nodes;
   const log = new CallLog(plan.concurrency);
   const faults: Period[] = [];
-  const boots = new Map<RunningProcess, number>();
-  const recordBoots = (): void => {
-    for (const node of membersOf(cluster)) boots.set(cluster.running(node), node);
-  };
   const redis = nodes.redisPorts
     .slice(0, plan.nodes)
     .map((port, node) => new RedisCallers(log, port, node, plan.clients));
@@ -121,7 +115,6 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   let store: Store | undefined;
   let baseline = log.begin("start");
   try {
-    recordBoots();
     store = await connect(cluster.addresses.slice(0, plan.nodes));
     await recovered(nodes);
     const native = await typeScriptCallers(log, store, plan.clients);
@@ -142,7 +135,6 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
       faults.push(log.begin(`${new Date().toISOString()} ${kind} n${node} for ${ms} ms`));
       log.faultyNode = kind === "restart" ? undefined : `n${node}`;
       await NODE_FAULTS[kind]!(cluster, node, ms);
-      recordBoots();
       await recovered(nodes);
       log.faultyNode = undefined;
       if (cluster.isRunning(node)) await redis[node]?.start();
@@ -164,7 +156,9 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   await cluster.end();
   const failed = log.periods.flatMap((period) => period.failed);
   const wrong = log.periods.flatMap((period) => period.wrong);
-  if (failed.length + wrong.length > 0 && !plan.isControl) plan.print(`see ${saveLogs(boots)}`);
+  if (failed.length + wrong.length > 0 && !plan.isControl) {
+ plan.print(`see ${saveLogs(cluster, mkdtempSync(join(tmpdir(), "gramme-exactly-once-")))}`);
+}
   return { baseline, faults, failed, wrong };
 }
 
@@ -248,7 +242,16 @@ function cut(isCut: (node: number, from: number, to: number) => boolean): NodeFa
   };
 }
 
-function membersOf(cluster: GrowingCluster): number[] {
+/** Starts the next unused node, and returns it once it waits to be added. */
+export async function launchSpare(cluster: GrowingCluster): Promise<number> {
+  const members = membersOf(cluster);
+  const spare = members.at(-1)! + 1;
+  const running = cluster.launch(spare, ["--join", cluster.addresses[members[0]!]!]);
+  await eventually(`n${spare} waits`, () => output(running, /layout apply/), STEP_WITHIN_MS);
+  return spare;
+}
+
+export function membersOf(cluster: GrowingCluster): number[] {
   return cluster.indices.filter((node) => cluster.isRunning(node));
 }
 
@@ -278,8 +281,10 @@ function describePeriod(period: Period): string {
   );
 }
 
-function saveLogs(boots: ReadonlyMap<RunningProcess, number>): string {
-  const directory = mkdtempSync(join(tmpdir(), "gramme-exactly-once-"));
-  for (const [boot, node] of boots) appendFileSync(join(directory, `n${node}.log`), boot.stderr);
+/** Writes the log of each node into the directory, and returns that. */
+export function saveLogs(cluster: GrowingCluster, directory: string): string {
+  for (const node of cluster.indices) {
+    writeFileSync(join(directory, `n${node}.log`), cluster.stderrOf(node));
+  }
   return directory;
 }
