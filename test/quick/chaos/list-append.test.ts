@@ -38,7 +38,12 @@ const CORRECT: Readonly<Record<string, readonly string[]>> = {
 
 /** Each case has the first anomaly, and then its history. */
 const WRONG: Readonly<Record<string, readonly string[]>> = {
-  "a dirty write": ["cycle: T0 -ww x-> T1 -ww y->", "0-5 x+1 y+2", "0-5 x+3 y+4", "8-9 x=1,3 y=4,2"],
+  "a dirty write": [
+    "cycle: T0 -ww x-> T1 -ww y->",
+    "0-5 x+1 y+2",
+    "0-5 x+3 y+4",
+    "8-9 x=1,3 y=4,2",
+  ],
   "a circular flow of information": ["cycle: T0 -wr x-> T1 -wr y->", "0-5 x+1 y=2", "0-5 y+2 x=1"],
   "a read of half a transaction": [
     "cycle: T0 -wr x-> T1 -rw y->",

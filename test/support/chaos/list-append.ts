@@ -121,7 +121,9 @@ export function findAnomalies(history: readonly ListTransaction[]): Anomaly[] {
 
 /** A transaction with an unknown outcome has committed if a committed one has read its append. */
 function committedIn(history: readonly ListTransaction[], writers: Writers): ReadonlySet<number> {
-  const committed = new Set([...history.keys()].filter((at) => history[at]!.outcome === "committed"));
+  const committed = new Set(
+    [...history.keys()].filter((at) => history[at]!.outcome === "committed"),
+  );
   // The loop also visits the transactions that it adds.
   for (const index of committed) {
     for (const step of history[index]!.steps) {

@@ -12,7 +12,10 @@ import { type ClusterOptions, ProcessCluster } from "./process-cluster.ts";
 
 const WITHIN_MS = 20_000;
 
-export interface GrowingOptions extends Pick<ClusterOptions, "isDurable" | "ownArgs" | "env" | "dirOf" | "joinOf"> {
+export interface GrowingOptions extends Pick<
+  ClusterOptions,
+  "isDurable" | "ownArgs" | "env" | "dirOf" | "joinOf"
+> {
   /** Keeps the default partition count and disk reserve, which make a start slower. */
   readonly hasDefaultSizes?: boolean;
   /** The program that the nodes run instead of the CLI. */

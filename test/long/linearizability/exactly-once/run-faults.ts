@@ -157,8 +157,8 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   const failed = log.periods.flatMap((period) => period.failed);
   const wrong = log.periods.flatMap((period) => period.wrong);
   if (failed.length + wrong.length > 0 && !plan.isControl) {
- plan.print(`see ${saveLogs(cluster, mkdtempSync(join(tmpdir(), "gramme-exactly-once-")))}`);
-}
+    plan.print(`see ${saveLogs(cluster, mkdtempSync(join(tmpdir(), "gramme-exactly-once-")))}`);
+  }
   return { baseline, faults, failed, wrong };
 }
 

@@ -152,11 +152,12 @@ class TransactionRun {
   async #step<Result>(name: string, step: Promise<Result>): Promise<Result> {
     const { cluster } = this.#nodes;
     const deadlineAt = now() + STEP_MS_MAX;
-    for (const done = step.then((result) => ({ result })); ; ) {
+    for (const done = step.then((result) => ({ result })); ;) {
       const ended = await Promise.race([done, sleep(100)]);
       for (const node of membersOf(cluster)) {
         const { process, stderr } = cluster.running(node);
-        if (process.exitCode) assert.fail(`n${node} has exited: ${stderr.slice(-2_000)}`);
+        const hasCrashed = process.exitCode || (process.signalCode ?? "SIGKILL") !== "SIGKILL";
+        if (hasCrashed) assert.fail(`n${node} has exited: ${stderr.slice(-2_000)}`);
       }
       const backup = this.#backup;
       if (backup?.process.exitCode) assert.fail(`the backup has exited: ${backup.stderr}`);
@@ -237,7 +238,9 @@ class TransactionRun {
     await this.#workload.stop();
     await this.#workload.readAll();
     const last = await Promise.all(
-      ACCOUNTS.map(async ({ bucket, key }) => (await accountsOf(this.#stores[0]!, bucket).get(key))!),
+      ACCOUNTS.map(
+        async ({ bucket, key }) => (await accountsOf(this.#stores[0]!, bucket).get(key))!,
+      ),
     );
     assert.equal(await this.#backup!.stop(), 0, this.#backup!.stderr);
     return last;
@@ -255,7 +258,9 @@ class TransactionRun {
     const { history, wrong } = this.#workload;
     const outages = this.#periods.filter(({ kind }) => OF_SEVERAL_NODES.has(kind));
     const isInOutage = (call: RecordedCall): boolean =>
-      outages.some(({ startedAt, endedAt }) => call.endedAt >= startedAt && call.startedAt <= endedAt);
+      outages.some(
+        ({ startedAt, endedAt }) => call.endedAt >= startedAt && call.startedAt <= endedAt,
+      );
     const failed = history.flatMap((call) => {
       if (call.error === undefined || (isInOutage(call) && UNREACHED.test(call.error))) return [];
       const times = `from ${timeOf(call.startedAt)} to ${timeOf(call.endedAt)}`;
