@@ -134,7 +134,7 @@ export function planFaults(
   });
 }
 
-export async function viewOf({ httpPorts }: DefaultNodes, node: number): Promise<ClusterView> {
+async function viewOf({ httpPorts }: DefaultNodes, node: number): Promise<ClusterView> {
   return (await (await fetch(`http://${at(httpPorts[node]!)}/v1/cluster`)).json()) as ClusterView;
 }
 

@@ -18,6 +18,7 @@ import { findAnomalies } from "../../../support/chaos/list-append.ts";
 import { RunningProcess } from "../../../support/clusters/cli.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { SmallDisks } from "../../../support/faults/small-disks.ts";
+import { at } from "../../../support/ports.ts";
 import { membersOf, recovered, saveLogs } from "../exactly-once/run-faults.ts";
 import { type DefaultNodes, startDefaultNodes } from "../nodes.ts";
 import {
@@ -237,6 +238,13 @@ class TransactionRun {
   async #finish(): Promise<readonly Account[]> {
     await this.#workload.stop();
     await this.#workload.readAll();
+    const { cluster, httpPorts } = this.#nodes;
+    for (const node of membersOf(cluster)) {
+      await eventually(`n${node} holds no scope`, async () => {
+        const metrics = await (await fetch(`http://${at(httpPorts[node]!)}/metrics`)).text();
+        assert.equal(/^gramme_held_scopes\S* (\d+)$/m.exec(metrics)?.[1], "0");
+      });
+    }
     const last = await Promise.all(
       ACCOUNTS.map(
         async ({ bucket, key }) => (await accountsOf(this.#stores[0]!, bucket).get(key))!,
@@ -297,19 +305,19 @@ class TransactionRun {
     const states = new Set<string>();
     let [exact, restored] = [0, 0];
     const moments = [...[...aroundLosses, ...others].map(Math.floor), undefined];
-    for (const [index, at] of moments.entries()) {
+    for (const [index, ms] of moments.entries()) {
       try {
-        const accounts = await loadAccounts(archive, at);
+        const accounts = await loadAccounts(archive, ms);
         assert.equal(sumOf(accounts), TOTAL);
-        if (at === undefined) assert.deepEqual(accounts, last);
+        if (ms === undefined) assert.deepEqual(accounts, last);
         else if (index < this.#plan.restores) {
-          assert.deepEqual(await restoreAccounts(this.#archive, at), accounts);
+          assert.deepEqual(await restoreAccounts(this.#archive, ms), accounts);
           restored++;
         }
         states.add(JSON.stringify(accounts));
         exact++;
       } catch (error) {
-        const moment = at === undefined ? "the last moment" : `the moment ${timeOf(at)}`;
+        const moment = ms === undefined ? "the last moment" : `the moment ${timeOf(ms)}`;
         this.#problems.push(`${moment} is wrong: ${String(error).slice(0, 1_000)}`);
       }
     }
