@@ -26,7 +26,8 @@ export class SmallDisks {
   }
 
   release(): void {
-    for (const path of this.#mounted) execFileSync("umount", [path]);
+    // A node that was just killed may still have files open.
+    for (const path of this.#mounted) execFileSync("umount", ["-l", path]);
     rmSync(this.root, { recursive: true, force: true });
   }
 }

@@ -25,6 +25,8 @@ const faults = planFaults(
   integer("--long-ms", values["long-ms"], 0),
 );
 
+// The handlers of "exit" end the processes and unmount the disks.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 let hasFailed = false;
 for (const nodes of sizes) {
   const plan = { ...FULL_RUN, nodes, seed, faults, rate, print: console.log };

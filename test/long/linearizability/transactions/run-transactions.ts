@@ -84,6 +84,8 @@ export async function runTransactions(plan: TransactionRunPlan): Promise<readonl
   const kinds = plan.faults.map(({ kind }) => kind);
   const count = plan.nodes + kinds.filter((kind) => WITH_NEW_NODE.has(kind)).length;
   const disks = kinds.includes("full-disk") ? new SmallDisks() : undefined;
+  const release = (): void => disks?.release();
+  process.once("exit", release);
   let nodes: DefaultNodes | undefined;
   try {
     const mounts =
@@ -99,7 +101,8 @@ export async function runTransactions(plan: TransactionRunPlan): Promise<readonl
     return await new TransactionRun(plan, nodes, disks).run();
   } finally {
     await nodes?.cluster.end();
-    disks?.release();
+    process.off("exit", release);
+    release();
   }
 }
 
@@ -127,6 +130,8 @@ class TransactionRun {
   async run(): Promise<readonly string[]> {
     const { print, nodes, seed, faults } = this.#plan;
     const [problems, startedAt] = [this.#problems, now()];
+    const endBackup = (): void => this.#backup?.kill("SIGKILL");
+    process.once("exit", endBackup);
     let last: readonly Account[] | undefined;
     try {
       await this.#step("the start", this.#start());
@@ -135,7 +140,8 @@ class TransactionRun {
     } catch (error) {
       problems.push(`the run did not finish: ${inspect(error)}`);
     }
-    this.#backup?.kill("SIGKILL");
+    process.off("exit", endBackup);
+    endBackup();
     await Promise.all([this.#workload.stop(), ...this.#stores.map((store) => store.close())]);
     await this.#nodes.cluster.kill(...membersOf(this.#nodes.cluster));
     const summary = [this.#describeFaults(), ...this.#checkCalls(last !== undefined)];
@@ -346,9 +352,10 @@ class TransactionRun {
 
 function describeCalls(history: readonly RecordedCall[]): string {
   const calls = history.filter(({ name }) => name !== "discarded run");
-  const failed = calls.filter(({ error }) => error !== undefined).length;
+  const codes = calls.flatMap(({ error }) => error?.split(":")[0] ?? []);
+  const failed = [`${codes.length} failed`, ...new Set(codes)].join(" ");
   const longestMs = calls.reduce((ms, call) => Math.max(ms, call.endedAt - call.startedAt), 0);
-  return `${calls.length} calls, ${failed} failed, the longest took ${Math.round(longestMs)} ms`;
+  return `${calls.length} calls, ${failed}, the longest took ${Math.round(longestMs)} ms`;
 }
 
 function timeOf(ms: number): string {
