@@ -232,8 +232,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { env, admitted, deadline } = this;
     if (waitedMs >= HOLD_MS.part && stepOf(admitted.request) !== undefined) {
       // A transaction then claims its turns, which it gets in the order of its arrival.
-      if (transactionOf(admitted) !== undefined) return this.finish(now, STILL_WAITING);
-      return this.#failHeld(now);
+      // A resent one may have committed, and a conflict that is not settled would end its resends.
+      const mayClaim = transactionOf(admitted) !== undefined && !this.mustStoreReply();
+      return mayClaim ? this.finish(now, STILL_WAITING) : this.#failHeld(now);
     }
     env.deadlines.set(deadline, Math.min(deadline.dueMs, this.#deadlineAt));
     admitted.timer.begin(now, "hold");

@@ -296,6 +296,23 @@ test("attempts: a resent call makes its own attempt if the open one fails", () =
   settle();
 });
 
+test("attempts: a resent call whose home is held gets a failure that its client retries", () => {
+  const { low, middle, high, commit, newCall, holdSteps, read, resultOf, settle } =
+    transactionCluster();
+  const [items, call] = [[mutate(low.key), mutate(middle.key)], newCall()];
+  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 500 };
+  assert.equal(commit(items, { call, turn }).result, "result");
+  const held = [holdSteps("apply"), holdSteps("ask")];
+  assert.equal(commit([mutate(middle.key), mutate(high.key)]).result, "result");
+  const both = [newCall(), resent(call)].map((each) => commit(items, { call: each, turn }));
+  // A conflict could not be settled without the stored reply, so it would end the resends.
+  assert.deepEqual(both.map(resultOf), ["CONFLICT", "OVERLOADED"]);
+  for (const each of held) each.release();
+  assert.equal(resultOf(commit(items, { call: resent(call), turn })), "result");
+  assert.deepEqual([read(low.key), read(middle.key)], ["1", "2"]);
+  settle();
+});
+
 test("attempts: a request that is overtaken by its resend does not act again", () => {
   const { low, high, commit, newCall, holdResponses, read, resultOf, settle } =
     transactionCluster();
