@@ -74,7 +74,7 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   /** The node dies for good, and the next unused one takes its place. */
   async replace(cluster, node, ms) {
     const live = cluster.addresses[membersOf(cluster).find((each) => each !== node)!]!;
-    const spare = await launchSpare(cluster);
+    const spare = await launchSpare(cluster, live);
     await cluster.kill(node);
     await sleep(ms);
     const change = ["--add", `n${spare}=${cluster.addresses[spare]}`, "--remove", `n${node}`];
@@ -243,10 +243,9 @@ function cut(isCut: (node: number, from: number, to: number) => boolean): NodeFa
 }
 
 /** Starts the next unused node, and returns it once it waits to be added. */
-export async function launchSpare(cluster: GrowingCluster): Promise<number> {
-  const members = membersOf(cluster);
-  const spare = members.at(-1)! + 1;
-  const running = cluster.launch(spare, ["--join", cluster.addresses[members[0]!]!]);
+export async function launchSpare(cluster: GrowingCluster, seed: string): Promise<number> {
+  const spare = membersOf(cluster).at(-1)! + 1;
+  const running = cluster.launch(spare, ["--join", seed]);
   await eventually(`n${spare} waits`, () => output(running, /layout apply/), STEP_WITHIN_MS);
   return spare;
 }

@@ -78,7 +78,7 @@ export const FAULTS: Readonly<Record<string, Inject>> = {
   "kill-all": (env, _, ms) => killTogether(env, membersOf(env.cluster), ms),
   async join(env) {
     const { cluster } = env;
-    const spare = await launchSpare(cluster);
+    const spare = await launchSpare(cluster, cluster.addresses[membersOf(cluster)[0]!]!);
     await applyLayout(env, spare, ["--add", `n${spare}=${cluster.addresses[spare]}`]);
   },
   /** The newest member stays, so that `launchSpare` never uses a name again. */

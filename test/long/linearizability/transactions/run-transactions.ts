@@ -328,7 +328,7 @@ class TransactionRun {
       }
     }
     return (
-      `${exact} of ${moments.length} moments have the exact sum: ${states.size} different states, ` +
+      `${exact} of ${moments.length} moments have the exact sum: ${states.size} states, ` +
       `${aroundLosses.length} moments around a lost disk, ${restored} restored into a node`
     );
   }
