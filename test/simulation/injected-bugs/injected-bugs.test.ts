@@ -22,6 +22,7 @@ const OPERATIONS_MAX = 1_000;
 const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "always-marked-clean": 3,
   "barrier-ignored": 2,
+  "checked-part-not-held": 3,
   "claims-not-rechecked": 2,
   "cluster-time-ignores-peers": 4,
   "conflict-ack-ignored": 2,

@@ -33,12 +33,13 @@ const BUGS: Record<string, Omit<InjectedBug, "checker">> = {
     provoke: (base) => onSpreadKeys(base),
   },
   "get-ignores-holds": {
-    description: "a get reads a held scope, which may lack an acknowledged transaction",
+    description: "a get or a query reads a held scope, which may lack an acknowledged transaction",
     apply: () =>
       patchMethod(LinearizableOperation.prototype, "proceed", (original) => {
         return function (this: LinearizableOperation, now) {
           const { operation, later } = this.admitted.request;
-          if (operation !== "get" || later.length > 0) return original.call(this, now);
+          const isRead = operation === "get" || operation === "query";
+          if (!isRead || later.length > 0) return original.call(this, now);
           const undo = patchMethod(HeldScopes.prototype, "ofKey", () => () => undefined);
           return during(undo, () => original.call(this, now));
         };

@@ -9,6 +9,7 @@ import {
   type CommandEntry,
   covers,
   firstKeyOf,
+  readAll,
   type SimulatedCommand,
   TAG_MARK,
   tagOf,
@@ -22,7 +23,7 @@ import { drawGroup, type GroupOptions, type KeyGroup, type WorkloadKey } from ".
 const SHAPES = ["slot", "slot", "tuples", "tuples", "nested"] as const;
 /** Each of up to 64 partitions has whole blocks of this many slots. */
 const NEAR_SLOTS = 256;
-const RATES = { batch: 0.4, read: 0.3, otherHome: 0.25, near: 0.3, third: 0.35 };
+const RATES = { batch: 0.4, read: 0.3, otherHome: 0.25, near: 0.3, third: 0.35, readBack: 0.5 };
 
 /** Some share the partition of the first, so that one log has a home and a participant. */
 export function drawSpreadGroups(random: Random, options: GroupOptions): readonly KeyGroup[] {
@@ -51,6 +52,8 @@ export class SpreadGenerator implements GroupGenerator {
   readonly #parts: ReadonlyMap<string, CommandGenerator>;
   /** The keys and prefixes that no command has written since their last versioned read. */
   readonly #current: Set<string> = new Set();
+  /** The keys of a transaction that has just been acknowledged, and may not have finished. */
+  #justWritten: readonly string[] = [];
 
   constructor(random: Random, parts: ReadonlyMap<KeyGroup, CommandGenerator>) {
     this.#random = random;
@@ -71,6 +74,7 @@ export class SpreadGenerator implements GroupGenerator {
     const read = reply && versionedKeyOf(command, reply);
     if (read !== undefined) this.#current.add(read);
     const written = reply?.error === undefined ? writtenKeysOf(command) : [];
+    if (entry.isDivided) this.#justWritten = written;
     for (const name of this.#current) {
       if (written.some((key) => covers(name, key))) this.#current.delete(name);
     }
@@ -78,6 +82,9 @@ export class SpreadGenerator implements GroupGenerator {
 
   next(step: number, checkable: readonly string[]): SimulatedCommand {
     const random = this.#random;
+    const written = this.#justWritten;
+    this.#justWritten = [];
+    if (written.length > 0 && random.chance(RATES.readBack)) return readAll(random.pick(written));
     const [draw, part] = [random.fraction(), random.pick(this.#all)];
     if (draw < RATES.batch) return this.#drawBatch(step, checkable);
     return draw < RATES.batch + RATES.read ? part.nextVersionedRead() : part.next(step, checkable);
