@@ -488,8 +488,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
           : undefined,
       done: (at, fate, token, accepted) => {
         assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
-        const isNew = fate !== "chosen" || rows.length === 0 || token > tokenBefore;
-        assert(isNew, "a commit has the old token {}", token);
+        assert(
+          fate !== "chosen" || rows.length === 0 || token > tokenBefore,
+          "a commit has the old token {}",
+          token,
+        );
         this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;

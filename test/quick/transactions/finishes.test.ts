@@ -245,14 +245,11 @@ test("rule X12: full disks refuse a prepare, but not a finish", () => {
   assert.equal(resultOf(sendTo(high.keyOf("b"), "set 12345678")), "OVERLOADED");
   finishes.release();
   assert.ok(sim.runUntil(() => stored(low.key) === "12345678", { within: 500 }));
-  for (const [written, removed] of [
-    [low, high],
-    [high, low],
-  ] as const) {
+  for (const written of [low, high]) {
     const added = put(written.keyOf("b"), "12345678");
-    assert.notEqual(resultOf(commit([added, remove(removed.key)])), "result");
+    assert.notEqual(resultOf(commit([added, remove(low.key), remove(high.key)])), "result");
     settle();
-    assert.deepEqual([stored(added.key), stored(removed.key)], [undefined, "12345678"]);
+    assert.deepEqual([stored(added.key), stored(written.key)], [undefined, "12345678"]);
   }
   assert.equal(resultOf(commit([remove(low.key), remove(high.key)])), "result");
   settle();
@@ -277,5 +274,23 @@ test("finishes: an expired key is not removed before the deltas that keep it ali
   sim.runFor(100);
   finishes.release();
   assert.equal(read(low.key), "5");
+  settle();
+});
+
+test("finishes: a leader that has missed a key reads it before it applies a delta to it", () => {
+  const { sim, low, high, commit, hold, holdSteps, holdsOf, sendTo, stored, settle } =
+    transactionCluster();
+  const missed = hold({ kind: "log-accept", from: low.leader, to: low.follower });
+  for (const name of "abcd") sendTo(low.keyOf(name), "set 5");
+  missed.stop();
+  const finishes = holdSteps("apply");
+  assert.equal(commit([mutate(low.key, "expire 100"), mutate(high.key)]).result, "result");
+  assert.equal(stored(low.key, low.follower), undefined);
+  finishes.stop();
+  sim.node(low.leader).crash();
+  sendTo(low.keyOf("e"));
+  assert.ok(sim.runUntil(() => holdsOf(low, low.follower).length === 0, { within: 500 }));
+  // The feed shows the value that the leader has in its row.
+  assert.equal(stored(low.key, low.follower), "5");
   settle();
 });

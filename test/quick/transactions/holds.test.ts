@@ -174,13 +174,15 @@ test("rule X2: a run does not remove an expired key of a held scope", () => {
   sendTo(low.key, "set 5 px 150");
   // The run has chosen its keys before the prepare, and waits for the removal of the first one.
   const [entries, finishes] = [holdLog(low), holdSteps("apply")];
-  const run = runOf(cluster, beside.key, low.key);
+  const run = sendTo(beside.key, "", {
+    later: [clientRequest({ operation: "get", key: low.key })],
+  });
   const open = commit([mutate(low.key, "persist"), mutate(high.key)]);
   sim.runFor(100);
   entries.release();
   finishes.release();
-  assert.deepEqual([resultOf(open), resultOf(run)], ["result", 1]);
-  assert.equal(read(low.key), laterOutcomesOf(run.outcome!).length === 1 ? "6" : "5");
+  assert.deepEqual([resultOf(open), resultOf(run)], ["result", "not-found"]);
+  assert.equal(read(low.key), "5");
   settle();
 });
 

@@ -294,3 +294,37 @@ test("parts: any ID of a client's transaction is valid in all scopes", () => {
   assert.equal(commit([mutate(low.key), mutate(high.key)], { turn }).result, "result");
   settle();
 });
+
+for (const place of ["low", "high"] as const) {
+  const role = place === "high" ? "home" : "participant";
+  test(`parts: a ${role} that has missed a write reads the checked key from a quorum`, () => {
+    const cluster = transactionCluster();
+    const { sim, low, high, commit, hold, sendTo, stored, resultOf, settle } = cluster;
+    const [scope, other] = place === "low" ? [low, high] : [high, low];
+    const missed = hold({ kind: "log-accept", from: scope.leader, to: scope.follower });
+    for (const name of "abcd") sendTo(scope.keyOf(name), "incr");
+    missed.stop();
+    sim.node(scope.leader).crash();
+    assert.equal(stored(scope.key, scope.follower), undefined);
+    const open = commit([mutate(other.key)], { checks: [absent(scope.key)] });
+    assert.equal(resultOf(open), "CONFLICT");
+    settle();
+  });
+}
+
+test("parts: an intent keeps its room under a size limit until it is finished", () => {
+  const roomAfter = (isFinished: boolean): number => {
+    const { low, high, findScope, commit, holdSteps, sendTo } = transactionCluster({
+      buckets: { small: { maxKeys: 48, policy: "reject" } },
+    });
+    const beside = findScope(
+      (each) => each.partition === low.partition && each.scope !== low.scope,
+    );
+    if (!isFinished) holdSteps("apply");
+    assert.equal(commit([put(low.keyOf("a", "small"), "1"), put(high.key, "1")]).result, "result");
+    let room = 0;
+    while (sendTo(beside.keyOf(`${room}`, "small"), "incr", {}, 4).result !== "BUCKET_FULL") room++;
+    return room;
+  };
+  assert.equal(roomAfter(false), roomAfter(true));
+});
