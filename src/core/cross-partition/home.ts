@@ -242,7 +242,13 @@ export class HomePlan implements Plan {
     const turn = { id: this.#id, isRerun: true, waitedMs: 0, turnMs: 1 };
     const wait = new KeyHold(-Infinity);
     write.keys.awaitHold(now, wait);
-    steps.send(claim[0]!, { checks: [], items: [], turn, claim }, {}, (at) => wait.release(at));
+    steps.send(claim[0]!, { checks: [], items: [], turn, claim }, {}, (at, outcome) => {
+      // A node can refuse the claim at once, so another attempt would follow without any pause.
+      if (outcome.kind === "failed" && outcome.code !== "CONFLICT") {
+        this.#failure = this.#inBatch(outcome, part);
+      }
+      wait.release(at);
+    });
   }
 
   /** Step 3: Plans the home's part and the decision, which most attempts without writes omit. */

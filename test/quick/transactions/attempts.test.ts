@@ -349,3 +349,15 @@ test("rule X8: a part of a client transaction is refused where another one has t
   assert.deepEqual([holdsOf(low), read(high.key)], [[], "not-found"]);
   settle();
 });
+
+test("attempts: a plain batch fails if a full node refuses its wait for a turn", () => {
+  const { low, high, commit, sendTo, read, resultOf, settle } = transactionCluster({
+    config: { inFlightMax: 1 },
+  });
+  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 500 };
+  sendTo(high.key, "incr");
+  assert.equal(commit([], { checks: [absent(high.key)], turn }).result, "CONFLICT");
+  assert.equal(resultOf(commit([mutate(low.key), mutate(high.key)])), "OVERLOADED");
+  assert.deepEqual([read(low.key), read(high.key)], ["not-found", "1"]);
+  settle();
+});

@@ -179,6 +179,8 @@ test("rule X2: a run does not remove an expired key of a held scope", () => {
   });
   const open = commit([mutate(low.key, "persist"), mutate(high.key)]);
   sim.runFor(100);
+  // A node reads its wall clock when a request arrives.
+  sendTo(beside.keyOf("b"));
   entries.release();
   finishes.release();
   assert.deepEqual([resultOf(open), resultOf(run)], ["result", "not-found"]);
