@@ -45,7 +45,11 @@ export const TARGETS: readonly Target[] = [
   },
   {
     sources: [
-      "src/core/cross-partition/",
+      "src/core/cross-partition/cross-partition.ts",
+      "src/core/cross-partition/decision-rows.ts",
+      "src/core/cross-partition/home.ts",
+      "src/core/cross-partition/part",
+      "src/core/cross-partition/steps.ts",
       "src/core/model/ring/scope.ts",
       "src/core/plans/held-scopes.ts",
       "src/core/protocol/batch-parts.ts",

@@ -361,3 +361,22 @@ test("attempts: a plain batch fails if a full node refuses its wait for a turn",
   assert.deepEqual([read(low.key), read(high.key)], ["not-found", "1"]);
   settle();
 });
+
+for (const place of ["low", "high"] as const) {
+  const role = place === "high" ? "home" : "participant";
+  test(`rule X8: a plain batch holds nothing while it waits for a reader's turn at its ${role}`, () => {
+    const cluster = transactionCluster();
+    const { sim, low, middle, high, commit, sendTo, holdsOf, stepsOf, read, settle } = cluster;
+    const { key } = place === "low" ? middle : high;
+    const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 200 };
+    sendTo(key, "incr");
+    assert.equal(commit([], { checks: [absent(key)], turn, forMs: 20 }).result, "CONFLICT");
+    const open = commit([low, middle, high].map((scope) => mutate(scope.key)));
+    assert.deepEqual([open.result, holdsOf(low), holdsOf(middle)], [undefined, [], []]);
+    sim.runFor(200);
+    assert.equal(open.result, "result");
+    assert.equal(stepsOf("prepare").length, place === "low" ? 4 : 2);
+    assert.deepEqual([read(low.key), read(key)], ["1", "2"]);
+    settle();
+  });
+}

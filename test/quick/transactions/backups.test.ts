@@ -9,6 +9,7 @@ import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
 import { write } from "#src/core/protocol/messages.ts";
 import { intentKeyOf } from "#src/core/protocol/transaction-rows.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { BACKUP_LEASE_MS, SimulatedBackup } from "../../support/scenarios/simulated-backup.ts";
 import {
   ASKED_MS,
@@ -198,5 +199,83 @@ test("backups: that of one bucket has whole transactions, and nothing of other b
     new Set(["_transactions", BUCKET]),
   );
   assert.ok(rows.every(({ record }) => !/secret|other/.test(bytesToBinary(record))));
+  settle();
+});
+
+/** Returns a cluster in which a backup reads every node, and all logs have a leader. */
+function backedUpCluster(options: Partial<SimulationOptions> = {}): TransactionCluster {
+  const cluster = transactionCluster({ ...SMALL, ...options });
+  const { sim, low, middle, high, commit } = cluster;
+  for (const node of sim.members) readJournal(cluster, node, `*${BUCKET}`, BACKUP_LEASE_MS);
+  const items = [low, middle, high].map(({ key }) => put(key, "0"));
+  assert.equal(commit(items, { forMs: 1_000 }).result, "result");
+  return cluster;
+}
+
+test("rule X13: a prepare does not succeed if its term ends before it is journaled", () => {
+  const cluster = backedUpCluster();
+  const { low, high, commit, stepsOf, endTerm, read, settle } = cluster;
+  const entries = holdEmptyEntries(cluster, low);
+  const open = commit([put(low.key, "1"), put(high.key, "1")]);
+  entries.stop();
+  endTerm(low);
+  assert.equal(stepsOf("prepare").at(-1)!.result, "OUTCOME_UNKNOWN");
+  assert.deepEqual([open.result, read(low.key)], ["QUORUM_NOT_MET", "0"]);
+  settle();
+});
+
+test("backups: a prepare can time out while it waits for the journals", () => {
+  const cluster = backedUpCluster();
+  const { low, high, commit, read, settle } = cluster;
+  const entries = holdEmptyEntries(cluster, low);
+  const open = commit([put(low.key, "1"), put(high.key, "1")], { timeoutMs: 80, forMs: 100 });
+  entries.release();
+  assert.deepEqual([open.result, read(low.key)], ["QUORUM_NOT_MET", "0"]);
+  settle();
+});
+
+test("rule X13: a home sends no finish if its term ends before its decision is journaled", () => {
+  const cluster = backedUpCluster();
+  const { low, high, commit, stepsOf, endTerm, read, settle } = cluster;
+  const [entries, sent] = [holdEmptyEntries(cluster, high), stepsOf("apply").length];
+  assert.equal(commit([put(low.key, "1"), put(high.key, "1")]).result, "result");
+  entries.stop();
+  endTerm(high);
+  assert.deepEqual([stepsOf("apply").length, read(low.key)], [sent, "1"]);
+  settle();
+});
+
+test("rule X13: a step waits for the journals if a backup reads only its leader", () => {
+  const cluster = transactionCluster(SMALL);
+  readJournal(cluster, cluster.low.leader, `*${BUCKET}`, BACKUP_LEASE_MS);
+  assert.equal(endsWithoutEntry(cluster), false);
+});
+
+test("rule X7: a row stays in use if its home has given up the wait for the journals", () => {
+  const cluster = backedUpCluster({ collections: { sliceRows: 1 } });
+  const { sim, low, middle, high, commit, holdLog, holdResponses, holdSteps, read } = cluster;
+  const [prepared, asks] = [holdResponses("prepare"), holdSteps("ask")];
+  const open = commit([put(low.key, "1"), put(high.key, "1")]);
+  const votes = holdLog(high, "log-accepted");
+  prepared.release();
+  // This batch fills the entry after the decision, which then gets no votes for a long time.
+  commit(Array.from({ length: 20 }, (_, at) => put(high.keyOf(`${at}`), "1")));
+  votes.deliver();
+  assert.equal(open.result, "result");
+  sim.runFor(7_000);
+  votes.release();
+  assert.equal(cluster.resultOf(commit([put(middle.key, "2"), put(high.key, "2")])), "result");
+  asks.release();
+  cluster.settle();
+  assert.equal(read(low.key), "1");
+});
+
+test("rule X13: a prepare does not succeed if the merge of its entry ends the term", () => {
+  const { sim, low, high, commit, holdLog, stepsOf, settle } = backedUpCluster();
+  const [votes, sent] = [holdLog(low, "log-accepted"), stepsOf("prepare").length];
+  commit([put(low.key, "1"), put(high.key, "1")]);
+  assert.ok(sim.node(low.leader).damage(intentKeyOf(sim.layout.partitioner, low.scope)));
+  votes.release();
+  assert.equal(stepsOf("prepare")[sent]!.result, "OUTCOME_UNKNOWN");
   settle();
 });

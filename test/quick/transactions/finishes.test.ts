@@ -294,3 +294,16 @@ test("finishes: a leader that has missed a key reads it before it applies a delt
   assert.equal(stored(low.key, low.follower), "5");
   settle();
 });
+
+test("rule X9: a drop without an attempt leaves the intent of a held scope", () => {
+  const { low, high, commit, holdSteps, stepsOf, sendStep, read, settle } = transactionCluster();
+  const finishes = holdSteps("apply");
+  commit([mutate(low.key), mutate(high.key)]);
+  assert.equal(
+    sendStep({ ...stepsOf("apply")[0]!.step, kind: "drop", attempt: 0 }).result,
+    "result",
+  );
+  finishes.release();
+  assert.equal(read(low.key), "1");
+  settle();
+});
