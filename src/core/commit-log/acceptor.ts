@@ -233,6 +233,13 @@ export class LogAcceptor {
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
+    // Rule X14: A reader may rely on this node for its last entry, because another replica has
+    // answered before it had that one. This ballot has gone on, so the entry is chosen.
+    if (last !== undefined && !isNext && !isMerged) {
+      const result = this.mergePrevious({ ...last, partition }, canUseReserve);
+      if (result !== "merged") return result;
+      this.#store.log(partition).isMerged = true;
+    }
     this.#replies.add(now, partition, sequence - 1, previous);
     // Rule L4: Once the new entry is chosen, later leaders look for the previous one only in the
     // rows of a quorum. This acceptance therefore also states that these rows have it.

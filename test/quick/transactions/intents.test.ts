@@ -198,16 +198,37 @@ test("rule X14: a replica that skips a finish does not count for its buckets for
   settle();
 });
 
-test("rule X14: a replica that has accepted a finish skips it if it misses the next entry", () => {
+test("rule X14: a replica that has accepted a finish skips it if it misses the end of the term", () => {
   const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
-  const { low, commitUnfinished, candidates, cutOff, sendTo, sequenceAt, settle } = cluster;
+  const { sim, low, commitUnfinished, candidates, cutOff, sendTo, sequenceAt, settle } = cluster;
   const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
   commitUnfinished([put(low.key, '{"n":1}')])();
   const [finish, cut] = [sequenceAt(low.follower), cutOff(low.follower)];
+  cluster.endTerm(low, sim.replicas(low.key)[2]);
   write();
   cut.stop();
   write();
   assert.deepEqual([sequenceAt(low.follower), candidates(low.follower)], [finish + 2, "lacking"]);
+  settle();
+});
+
+test("rule X14: a replica that skips entries keeps the acknowledged write in its last one", () => {
+  const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
+  const { low, candidates, cutOff, sendTo, stored, settle } = cluster;
+  const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
+  sendTo(low.key, "", putOf('{"n":1}'));
+  assert.deepEqual(
+    [candidates(low.follower), stored(low.key, low.follower)],
+    [[low.key], undefined],
+  );
+  const cut = cutOff(low.follower);
+  write();
+  cut.stop();
+  write();
+  assert.deepEqual(
+    [candidates(low.follower), stored(low.key, low.follower)],
+    [[low.key], '{"n":1}'],
+  );
   settle();
 });
 
