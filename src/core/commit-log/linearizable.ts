@@ -68,7 +68,8 @@ const VOTERS_MS = 50;
 const REFUSAL_RATIO = 3 / 4;
 /**
  * A part of a transaction across partitions waits this long for holds, because its home may hold
- * other scopes meanwhile. No request waits for a `stuck` hold, or they would fill the node.
+ * other scopes meanwhile. A hold is `stuck` once its home has been silent for that long. No request
+ * waits for it then, or they would fill the node.
  */
 const HOLD_MS = { part: 250, stuck: 1_000, retry: 20 };
 const NO_KEYS: readonly Key[] = [];
@@ -228,12 +229,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** The hold resumes its waiters at intervals too (`cross-partition/steps.ts`). */
   #awaitRelease(now: Instant, held: HeldScope): void {
     const waitedMs = now - (this.#heldSince ??= now);
-    if (now >= held.since + HOLD_MS.stuck) return this.#failHeld(now);
+    if (now >= held.heardAt + HOLD_MS.stuck) return this.#failHeld(now);
     const { env, admitted, deadline } = this;
     if (waitedMs >= HOLD_MS.part && stepOf(admitted.request) !== undefined) {
       // A transaction then claims its turns, which it gets in the order of its arrival.
       // A resent one may have committed, and a conflict that is not settled would end its resends.
-      const mayClaim = transactionOf(admitted) !== undefined && !this.mustStoreReply();
+      const mayClaim = transactionOf(admitted) !== undefined && !admitted.request.call?.isResent;
       return mayClaim ? this.finish(now, STILL_WAITING) : this.#failHeld(now);
     }
     env.deadlines.set(deadline, Math.min(deadline.dueMs, this.#deadlineAt));
@@ -581,9 +582,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     else this.finish(now, failure);
   }
 
-  /** Whether a reply without a commit must be stored, to stop an earlier request of the call. */
+  /**
+   * Whether a reply without a commit must be stored, to stop an earlier request of the call. A home
+   * also stores it if its attempt may outlast the timeout, or each resend would start another one.
+   */
   mustStoreReply(): boolean {
-    return this.admitted.request.call?.isResent === true;
+    const { request, deadlineAt } = this.admitted;
+    if (request.call === undefined) return false;
+    return request.call.isResent || (!!stepOf(request) && this.#deadlineAt > deadlineAt);
   }
 
   finish(now: Instant, result: Outcome): void {

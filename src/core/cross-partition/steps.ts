@@ -92,7 +92,11 @@ export class CommitSteps {
     const { hold, waiters } = held;
     let isResolving = false;
     const onDecision: Done<Decision | Failed> = (at, decision) => {
-      if ("kind" in decision) return void (isResolving = false);
+      if ("kind" in decision) {
+        // Only an open attempt causes this code, because a question passes the admission limits.
+        if (decision.code === "OVERLOADED") held.heardAt = at;
+        return void (isResolving = false);
+      }
       // Rule X6: The row keeps a decision until its participants have finished, so any other
       // content means that the attempt has not committed.
       const kind = decision.attempt === hold.attempt ? "apply" : "drop";

@@ -15,6 +15,8 @@ export class HeldScope {
   readonly hold: ScopeHold;
   /** When this term has taken or inherited the hold. */
   readonly since: Instant;
+  /** When the home has last reported that the attempt is still open, or else `since`. */
+  heardAt: Instant;
   /** The deltas of the intent, unless an earlier term has planned them. */
   readonly changes: readonly RowChange[] | undefined;
   /** The requests that wait for the scope. */
@@ -31,7 +33,7 @@ export class HeldScope {
   ) {
     this.waiters = new KeyHold(-Infinity, budget);
     this.hold = hold;
-    this.since = since;
+    this.since = this.heardAt = since;
     this.changes = changes;
   }
 }
