@@ -48,7 +48,7 @@ export function totalMsOf(timing: RequestTiming): number {
   return queueMs + scriptMs + diskMs + replicaMs + forwardMs + prepareMs + holdMs;
 }
 
-/** Whether the request is a transaction across partitions, or has waited for one. */
+/** Whether the request is a transaction across partitions, or has waited a microsecond for one. */
 export function hasTransactionTiming({ scopes, holdMs }: TransactionTiming): boolean {
-  return scopes > 0 || holdMs > 0;
+  return scopes > 0 || holdMs >= 0.001;
 }

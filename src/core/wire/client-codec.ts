@@ -84,7 +84,9 @@ function readTiming(reader: ByteReader): RequestTiming {
   const timing = { ...NO_WAITS, queueMs, scriptMs, diskMs, replicaMs, replicas, forwardMs };
   if (reader.remaining === 0) return timing;
   const scopes = reader.varint();
-  return { ...timing, scopes, prepareMs: reader.u32() / 1_000, holdMs: reader.u32() / 1_000 };
+  const added = { scopes, prepareMs: reader.u32() / 1_000, holdMs: reader.u32() / 1_000 };
+  if (!hasTransactionTiming(added)) reader.fail();
+  return { ...timing, ...added };
 }
 
 export function encodeLayoutRequest(writer: ByteWriter): void {
