@@ -116,9 +116,9 @@ export async function sendAtomicBatch<T>(
   options: BatchOptions,
   read: (done: ResultOutcome) => T,
   readConflict?: (encoded: Uint8Array) => T,
+  home: Key = homeKeyOf(partitionerOf(bucket.scope.backend), batch),
 ): Promise<T> {
   checkAtomicBatchSize(batch);
-  const home = homeKeyOf(partitionerOf(bucket.scope.backend), batch);
   const request = { operation: "batch", body: batch } as const;
   const readResult = (done: SuccessOutcome): T => {
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);

@@ -78,7 +78,7 @@ export class TransactionAttempt {
   readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
   /** A key that was read in two versions has two checks, of which one must fail. */
   readonly #checks: Map<string, AtomicCheck> = new Map();
-  readonly #valueChecks: Set<AtomicCheck> = new Set();
+  readonly #valueChecks: AtomicCheck[] = [];
   readonly #writes: Map<Key, KeyWrites> = new Map();
   readonly #appended: (readonly AtomicItem[])[] = [];
   readonly #valueReads: Map<Key, ValueReads> = new Map();
@@ -105,7 +105,7 @@ export class TransactionAttempt {
 
   /** Whether the check is that of a get which has found a value. */
   isOfValue(check: AtomicCheck): boolean {
-    return this.#valueChecks.has(check);
+    return this.#valueChecks.includes(check);
   }
 
   /** Runs the application's callback, and refuses the calls that it makes without the attempt. */
@@ -316,7 +316,7 @@ export class TransactionAttempt {
     read = this.#request({}, async (options) => {
       const current = this.#known?.get(key) ?? (await this.#get(key, options));
       const check = { key, version: current.version };
-      if (current.values.length > 0) this.#valueChecks.add(check);
+      if (current.values.length > 0) this.#valueChecks.push(check);
       this.addCheck(check);
       return current;
     });

@@ -186,7 +186,7 @@ export class TransactionTurns {
     const clock = clockOf(bucket.scope);
     const sentAt = clock.now() - turn.waitedMs;
     const send = (): Promise<Answer> =>
-      this.#sendOnce(attempt, batch, { ...turn, waitedMs: Math.floor(clock.now() - sentAt) });
+      this.#sendOnce(attempt, batch, { ...turn, waitedMs: Math.floor(clock.now() - sentAt) }, key);
     // In a long queue, only the store's oldest batch keeps asking. An update has locked `key`.
     const lock = `turn of ${key}`;
     const isQueued = (batch.claim ?? batch.items).length > 0;
@@ -205,14 +205,20 @@ export class TransactionTurns {
   }
 
   /** A conflict without failed checks means that it is the turn of another transaction. */
-  #sendOnce(attempt: TransactionAttempt, batch: AtomicBatch, turn: TurnRequest): Promise<Answer> {
+  #sendOnce(
+    attempt: TransactionAttempt,
+    { checks, items, claim }: AtomicBatch,
+    turn: TurnRequest,
+    home: Key = homeKeyOf(this.#partitioner, { checks, items, claim }),
+  ): Promise<Answer> {
     const { options, budget } = this.#job;
     return sendAtomicBatch<Answer>(
-      attempt.refOf(homeKeyOf(this.#partitioner, batch)),
-      { ...batch, turn },
+      attempt.refOf(home),
+      { checks, items, claim, turn },
       budget.withRemaining(options),
       () => undefined,
       (encoded) => decodeConflict(encoded.slice()),
+      home,
     );
   }
 }
