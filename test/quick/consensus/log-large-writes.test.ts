@@ -82,12 +82,20 @@ test("rule L42: an acceptor merges each large entry from its first row", () => {
   const { cluster, a, b } = withMergingAcceptor();
   const sent = cluster.sent.findLast(({ to }) => to === "b")!;
   const request = sent.message as LogAccept;
-  b.oldestGcEpoch = 2;
-  cluster.runFor(1);
-  b.rows.clear();
+  const { previous } = a.log.tail!;
   // A later entry of the same term has the same keys, and the acceptor has missed its request.
-  const later = { ...request, sequence: request.sequence + 2, previous: a.log.tail!.previous };
-  b.receive({ ...sent, gcEpoch: 2, message: later });
+  const skipTo = (gcEpoch: number): void => {
+    b.oldestGcEpoch = gcEpoch;
+    cluster.runFor(1);
+    b.rows.clear();
+    const later = { ...request, sequence: request.sequence + 2 * gcEpoch, previous };
+    b.receive({ ...sent, gcEpoch, message: later });
+  };
+  // The acceptor first completes its own last entry, and then begins the later one.
+  skipTo(2);
+  for (let ms = 0; ms < 100 && !b.rows.has("k0"); ms++) cluster.runFor(1);
+  assert.ok(b.rows.has("k0") && b.rows.size < 40 * SLICE_ROWS);
+  skipTo(3);
   assert.ok(b.rows.has("k0"));
 });
 

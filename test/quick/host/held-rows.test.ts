@@ -47,8 +47,11 @@ function bulk(request: BulkRequestBody): Promise<BulkResponse> {
   });
 }
 
-/** Returns the reason of a rejection, or the keys and the position at which the page ends. */
-async function list(prefix: string, from = ""): Promise<unknown> {
+/**
+ * Returns the reason of a rejection, or the keys and the position at which the listing stops.
+ * A page also ends when its time is up, which depends on the load of the machine.
+ */
+async function list(prefix: string, from = "", earlier?: readonly Key[]): Promise<unknown> {
   const { epoch } = client.layout();
   const selection = { partitions: PARTITIONS, prefix, withTuples: true, limit: 100 };
   const request = {
@@ -59,9 +62,10 @@ async function list(prefix: string, from = ""): Promise<unknown> {
     isHinted: false,
   };
   const response = await bulk({ kind: "keys-request", ...request });
-  if (response.kind === "bulk-rejected") return response.reason;
+  if (response.kind === "bulk-rejected") return earlier ? [earlier, from] : response.reason;
   assert.ok(response.kind === "rows-response");
-  return [response.records.map(({ key }) => key), bytesToBinary(response.next)];
+  const keys = [...(earlier ?? []), ...response.records.map(({ key }) => key)];
+  return response.next.length === 0 ? [keys, ""] : list(prefix, bytesToBinary(response.next), keys);
 }
 
 function partitionOf(key: Key): number {
