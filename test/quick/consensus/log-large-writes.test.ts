@@ -93,6 +93,7 @@ test("rule L42: an acceptor merges each large entry from its first row", () => {
   };
   // The acceptor first completes its own last entry, and then begins the later one.
   skipTo(2);
+  assert.ok(!b.rows.has("k0"));
   for (let ms = 0; ms < 100 && !b.rows.has("k0"); ms++) cluster.runFor(1);
   assert.ok(b.rows.has("k0") && b.rows.size < 40 * SLICE_ROWS);
   skipTo(3);

@@ -31,3 +31,16 @@ test("an attempt without writes stores no decision if its home has no pending ch
   assert.deepEqual([decisionOf(high), holdsOf(low)], [undefined, []]);
   settle();
 });
+
+test("rule X2: a scope without an intent serves reads and checks, but no batch that writes", () => {
+  const { low, high, commit, holdResponses, sendTo, resultOf, settle } = transactionCluster();
+  const prepared = holdResponses("prepare");
+  const open = commit([put(high.key, "1")], { checks: [absent(low.key)] });
+  prepared.stop();
+  const [get, check] = [sendTo(low.key), commit([], { checks: [absent(low.key)] })];
+  const write = commit([put(low.key, "1")]);
+  assert.deepEqual([get.result, check.result, write.result], ["not-found", "result", undefined]);
+  prepared.deliver();
+  assert.deepEqual([resultOf(open), resultOf(write)], ["result", "result"]);
+  settle();
+});
