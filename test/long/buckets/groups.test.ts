@@ -10,6 +10,7 @@ import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { type Bucket, connect, json, open } from "#src/index.ts";
 import { Dev } from "../../support/clusters/cli.ts";
+import { withRetries } from "../../support/clusters/durable-load.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
 const GROUPED = { group: "main" };
@@ -33,7 +34,7 @@ after(async () => {
 
 /** Writes the keys, and returns the number of nodes that have coordinated a write. */
 async function fill(bucket: Pick<Bucket<unknown>, "put">): Promise<number> {
-  const results = await Promise.all(KEYS.map((key) => bucket.put(key, key)));
+  const results = await Promise.all(KEYS.map((key) => withRetries(() => bucket.put(key, key))));
   return new Set(results.map(({ receipt }) => receipt.coordinator)).size;
 }
 

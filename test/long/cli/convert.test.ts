@@ -12,6 +12,7 @@ import type { Conversion } from "#src/server/disk/convert-store.ts";
 import { NodeStorage } from "#src/server/disk/node-storage.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
+import { withRetries } from "../../support/clusters/durable-load.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
@@ -224,7 +225,7 @@ test("convert: converts every process of a node", async (t) => {
   t.after(() => node.stop());
   {
     await using store = await connect([address], { requestTimeoutMs: 10_000 });
-    await Promise.all(KEYS.map((key) => store.put(key, key)));
+    await Promise.all(KEYS.map((key) => withRetries(() => store.put(key, key))));
   }
   await node.stop();
   const { stdout } = await gramme(["convert", dir, "--engine", "lmdb"]);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { text, type Store } from "gramme/client";
 import { type Dev, RunningProcess } from "../../support/clusters/cli.ts";
+import { withRetries } from "../../support/clusters/durable-load.ts";
 import { eventually } from "../../support/eventually.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
 
@@ -50,7 +51,7 @@ export async function hintsBecome(
 function startWrites(store: Store, round: string, keys = KEYS): readonly Promise<unknown>[] {
   const bucket = store.bucket("default", text);
   return Array.from({ length: keys }, (_, n) =>
-    bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
+    withRetries(() => bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 })),
   );
 }
 

@@ -13,6 +13,7 @@ import {
   type ProcessResult,
 } from "../../support/clusters/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
+import { withRetries } from "../../support/clusters/durable-load.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
 
 interface RepairDocument {
@@ -55,7 +56,7 @@ async function writeAll(store: Store): Promise<void> {
   const bucket = store.bucket("default", text);
   await Promise.all(
     Array.from({ length: KEYS }, (_, n) =>
-      bucket.put(`k${n}`, valueOf(n), { w: "all", timeoutMs: 5_000 }),
+      withRetries(() => bucket.put(`k${n}`, valueOf(n), { w: "all", timeoutMs: 5_000 })),
     ),
   );
 }
