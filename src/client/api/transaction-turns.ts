@@ -72,7 +72,8 @@ export class TransactionTurns {
   async endClaims(): Promise<void> {
     const ends = [...(this.#claims?.values() ?? [])];
     this.#claims = undefined;
-    await Promise.allSettled(ends.map((end) => end()));
+    // A request throws at once if the time is up, which must not replace the outcome of a commit.
+    await Promise.allSettled(ends.map(async (end) => end()));
   }
 
   get #partitioner(): Partitioner | undefined {
