@@ -86,7 +86,8 @@ export class PreparePlan implements Plan {
     let bytes = 0;
     for (const { key, delta } of changes) {
       const encoded = encodeRecord(delta);
-      if ((bytes += key.length + encoded.length) > INTENT_BYTES_MAX) return partTooLarge(write);
+      bytes += key.length + encoded.length;
+      if (bytes > INTENT_BYTES_MAX) return partTooLarge(write, bytes);
       rows.push({ key, delta: encoded });
     }
     return putOf(write, this.#intentKey, encodeIntent({ ...this.#step, rows }));
@@ -174,10 +175,10 @@ export class FinishPlan implements Plan {
 }
 
 /** The context is a key of the part, so that the caller can make its scope the home instead. */
-function partTooLarge({ admitted }: PlannedWrite): Failed {
+function partTooLarge({ admitted }: PlannedWrite, bytes: number): Failed {
   const detail =
     `a transaction may write more than ${PART_BYTES_MAX} bytes in only one of its slots or ` +
     "groups; nothing was written";
   const context = binaryToBytes(admitted.request.key);
-  return failed("VALUE_TOO_LARGE", detail, { needed: PART_BYTES_MAX, context });
+  return failed("VALUE_TOO_LARGE", detail, { needed: PART_BYTES_MAX, got: bytes, context });
 }
