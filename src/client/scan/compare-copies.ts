@@ -107,7 +107,7 @@ async function listChunks(
       for (const chunk of slice.damaged) records.set(chunk, undefined);
     },
     stopsAfter: (slice) => {
-      if (records.size >= CHUNKS_MAX) end = slice.records.at(-1)?.key;
+      if (records.size >= CHUNKS_MAX && slice.next.length > 0) end = slice.records.at(-1)?.key;
       return end !== undefined;
     },
   });

@@ -1,6 +1,7 @@
 /** Lists the keys of some partitions without missing any write that was acknowledged at quorum. */
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
+import { mayHaveSkipped, NO_SKIP_MS } from "../../core/protocol/skipped-entries.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import {
   type KeySelection,
@@ -9,7 +10,7 @@ import {
 } from "../../core/storage/key-listing.ts";
 import type { RetryOptions } from "../request/call-retries.ts";
 import { KeyUnion } from "./key-union.ts";
-import { readReplica } from "./read-replica.ts";
+import { type ReadFailure, readReplica } from "./read-replica.ts";
 import {
   type IncompletePartition,
   type NodeFailure,
@@ -45,14 +46,18 @@ export class PartitionKeys {
    */
   async list(listing: KeyListing): Promise<KeyUnion> {
     const { partitions, r, signal, timeoutMs } = listing;
+    let startedAt = 0;
     const { result, incomplete } = await this.#walker.walk<KeyUnion>({
       partitions,
       r,
       signal,
       timeoutMs,
       sources: "replicas-and-hints",
-      begin: (layout) => new KeyUnion(layout.partitioner, listingPosition(partitions.at(-1)! + 1)),
-      read: (union, source) => this.#read(listing, union, source),
+      begin: (layout) => {
+        startedAt = performance.now();
+        return new KeyUnion(layout.partitioner, listingPosition(partitions.at(-1)! + 1));
+      },
+      read: (union, source) => this.#read(listing, union, source, startedAt),
       isStrict: (union) => union.isStrict && listing.isSloppy !== true,
     });
     if (incomplete === undefined) return result;
@@ -65,23 +70,31 @@ export class PartitionKeys {
     listing: KeyListing,
     union: KeyUnion,
     { node, partitions, isHinted, isLeft }: NodeSource,
+    startedAt: number,
   ): Promise<NodeFailure | undefined> {
     const { prefix, withTuples, withValues = false, signal } = listing;
     const kind = "keys-request";
     const query = { kind, partitions, isHinted, prefix, withTuples, withValues } as const;
     let { from, limit } = listing;
-    const failure = await readReplica(this.#rows, node, {
+    let skip: ReadFailure | undefined;
+    const unread = await readReplica(this.#rows, node, {
       nextRequest: (epoch) => ({ ...query, epoch, position: binaryToBytes(from), limit }),
       signal,
       isLeft,
       onSlice: (slice) => union.add(slice),
-      stopsAfter: ({ records, damaged, next }) => {
+      stopsAfter: ({ records, damaged, next, msSinceSkip = NO_SKIP_MS }) => {
+        if (mayHaveSkipped(msSinceSkip, performance.now() - startedAt)) {
+          skip = { problem: `${node} has just skipped entries of a commit log`, isOutdated: false };
+          return true;
+        }
+        if (next.length === 0) return true;
         from = bytesToBinary(next);
         limit -= records.length + damaged.length;
         if (limit <= 0) union.endAt(from);
         return from >= union.end;
       },
     });
+    const failure = unread ?? skip;
     const reached = parseListingPosition(from).partition;
     return (
       failure && { ...failure, node, partitions: partitions.filter((each) => each >= reached) }

@@ -51,7 +51,7 @@ export async function readReplica(
     if (options.isLeft?.() === true) return undefined;
     await onSlice(response);
     position = response.next;
-    if (position.length === 0 || stopsAfter?.(response) === true) return undefined;
+    if (stopsAfter?.(response) === true || position.length === 0) return undefined;
   }
 }
 

@@ -248,9 +248,12 @@ export class LogAcceptor {
       const result = this.mergePrevious(chosen, canUseReserve);
       if (result !== "merged") return result;
     }
-    // Rule X14: A reader may rely on this node for an intent, because another replica has answered
-    // it before the prepare. That replica has the finish by now, so the reader must ask it again.
-    if (tail && sequence > tail.sequence + 1) this.#store.log(partition).onGap(now, previous);
+    // Rule X14: A reader may also rely on this node for an intent, or for the last entry of an
+    // earlier ballot. A majority has that write in its rows by now, so the reader must ask again.
+    const isSkip = tail !== undefined && sequence > tail.sequence + 1;
+    if (isSkip && this.#store.log(partition).losesWriteBefore(previous)) {
+      this.#store.skippedAt = now;
+    }
     const next = { ballot, sequence, entry, previous };
     if (!this.#store.accept(partition, next, canUseReserve, done)) return "full";
     this.#store.log(partition).acceptedAt = now;

@@ -47,6 +47,7 @@ import type { LogProgress } from "../journal/reads.ts";
 import type { Term } from "./term.ts";
 import type { RowDelta } from "../protocol/messages.ts";
 import type { ReplyStore } from "./reply-store.ts";
+import { NO_SKIP_MS } from "../protocol/skipped-entries.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { INTENT_PREFIX } from "../protocol/transaction-rows.ts";
 import type { RowReader } from "../storage/engine.ts";
@@ -171,7 +172,11 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       },
       resign: (now, partition) => this.#leaders.get(partition)?.resign(now),
       onReset: (partition) => effects.emit({ kind: "log-reset", partition }),
-      onRestored: (now, partition) => this.#watch(now, partition),
+      onRestored: (now, partition) => {
+        // Rule X14: The entries of the other holders have replaced those of this node.
+        if (store.log(partition).tail !== undefined) store.skippedAt = now;
+        this.#watch(now, partition);
+      },
     });
   }
 
@@ -197,6 +202,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
       if (layout().isHolder(self, partition)) this.#watch(now, partition);
     }
+    // Rule X14: This node may have skipped entries just before it has restarted.
+    if (this.hasLogs && layout().nodes.length > 1) this.#env.store.skippedAt = now;
     this.recovery.start(now);
   }
 
@@ -329,15 +336,14 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   }
 
   /** Whether the rows and `unmergedRows` may lack an intent for which this node has voted. */
-  lacksIntent(now: Instant, partition: number, bucket: string): boolean {
+  lacksIntent(partition: number, bucket: string): boolean {
     // Rule X11: This node may have accepted the prepare, and have skipped the entry after it.
-    if (this.#unsettled.has(partition) && this.#intents.lacksDeltas(partition, bucket)) return true;
-    return this.skippedBuckets(now, partition).includes(bucket);
+    return this.#unsettled.has(partition) && this.#intents.lacksDeltas(partition, bucket);
   }
 
-  /** Returns the buckets for which this node must not count, as it may have missed a finish. */
-  skippedBuckets(now: Instant, partition: number): readonly string[] {
-    return this.hasLogs ? this.#env.store.log(partition).skippedBuckets(now) : [];
+  /** See `protocol/skipped-entries.ts`. */
+  msSinceSkip(now: Instant): number {
+    return Math.min(Math.floor(now - this.#env.store.skippedAt), NO_SKIP_MS);
   }
 
   /** See `LoggedIntents.watch`. A scan must not read the rows that the function returns. */

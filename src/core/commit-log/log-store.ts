@@ -44,8 +44,6 @@ const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
 /** The most bytes that an entry's row needs beside the entry. */
 const ENTRY_HEAD_BYTES_MAX = 32;
-/** A reader asks all replicas at once, so their responses are much less than this apart. */
-export const SKIPPED_MS = 5_000;
 
 /** The acceptor state of one partition. */
 export class PartitionLog {
@@ -66,8 +64,6 @@ export class PartitionLog {
   readonly promiseKey: Key;
   /** By the parity of the sequence. */
   readonly entryKeys: readonly Key[];
-  /** See `skippedBuckets`. */
-  #skipped: { readonly buckets: readonly string[]; readonly until: Instant } | undefined;
 
   constructor(partition: number) {
     this.promiseKey = `log/${partition}` as Key;
@@ -82,17 +78,10 @@ export class PartitionLog {
     return [...entry.holds, ...endedIn(previous.holds, entry)];
   }
 
-  /** Call this before the log skips to a later entry. `previous` is the one before that. */
-  onGap(now: Instant, previous: LogEntry): void {
-    const ended = endedIn(this.unfinished, previous).flatMap(({ buckets }) => buckets);
-    if (ended.length === 0) return;
-    const buckets = [...new Set([...this.skippedBuckets(now), ...ended])];
-    this.#skipped = { buckets, until: now + SKIPPED_MS };
-  }
-
-  /** Returns the buckets of the intents whose finish this log may have skipped a moment ago. */
-  skippedBuckets(now: Instant): readonly string[] {
-    return this.#skipped !== undefined && now < this.#skipped.until ? this.#skipped.buckets : [];
+  /** Whether a skip would drop a write that is not in the rows. The skip ends after `previous`. */
+  losesWriteBefore(previous: LogEntry): boolean {
+    if (!this.isMerged && this.tail !== undefined && this.tail.entry.rows.length > 0) return true;
+    return endedIn(this.unfinished, previous).length > 0;
   }
 }
 
@@ -104,6 +93,8 @@ function endedIn(holds: readonly ScopeHold[], entry: LogEntry): readonly ScopeHo
 type Done = (now: Instant) => void;
 
 export class LogStore {
+  /** When any log last dropped a write that may be acknowledged, without merging it. */
+  skippedAt: Instant = Number.NEGATIVE_INFINITY;
   readonly #rows: RowReader;
   readonly #effects: Pick<Effects, "persist">;
   readonly #completions: Completions;

@@ -474,11 +474,12 @@ function createIndexes(node: Subsystems): LocalIndexes {
     job: node.background.job("scans"),
     hasLostVotes: (partition, bucket) => {
       const { recovery } = node.logs;
-      if (node.logs.lacksIntent(node.now, partition, bucket)) return true;
+      if (node.logs.lacksIntent(partition, bucket)) return true;
       // A damaged row has not taken the entries that the log has chosen since.
       const isDamaged = node.deps.rows.hasDamagedRows(partition, bucket);
       return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
     },
+    msSinceSkip: () => node.logs.msSinceSkip(node.now),
     loggedRows: (bucket) => node.logs.unmergedRows(bucket),
   });
 }

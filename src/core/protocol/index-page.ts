@@ -14,6 +14,7 @@ import { isLocalLevel } from "../model/buckets/level.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { isValidKey } from "../model/keys/tuple.ts";
 import { COMPLETE, type IndexQuery, type IndexResult } from "./index-query.ts";
+import { mayHaveSkipped } from "./skipped-entries.ts";
 
 /** What a caller asks for. The bounds are entries. */
 export interface IndexSelection extends KeyBounds {
@@ -75,7 +76,9 @@ export class IndexPage {
     this.members = isLocal ? members.filter((id) => layout.regionOf(id) === region) : members;
   }
 
-  add(member: NodeId, result: IndexResult): void {
+  /** `elapsedMs` is the time since the first request for this page. */
+  add(member: NodeId, result: IndexResult, elapsedMs: number): void {
+    if (this.query.isLinearizable && mayHaveSkipped(result.msSinceSkip, elapsedMs)) return;
     this.#results.set(member, result);
     this.#lacking.set(member, new Set(result.lacking));
   }

@@ -27,6 +27,8 @@ export interface IndexResult {
   readonly progress: number;
   /** The partitions for which the result must not count. */
   readonly lacking: readonly number[];
+  /** See `skipped-entries.ts`. */
+  readonly msSinceSkip: number;
   /** The keys that have no positions on the member, and are candidates for every page. */
   readonly unindexed: readonly Key[];
   readonly positions: readonly string[];

@@ -120,6 +120,8 @@ export interface BulkRowsResponse {
   readonly next: Uint8Array;
   /** In a listing of keys, whether the node knows of no sloppy quorums in their bucket. */
   readonly isStrict?: boolean | undefined;
+  /** It is set in a listing of keys. See `protocol/skipped-entries.ts`. */
+  readonly msSinceSkip?: number | undefined;
   /** Keys whose rows cannot be read. */
   readonly damaged: readonly Key[];
   readonly records: readonly ListedRecord[];
@@ -259,6 +261,7 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
     fields: {
       id: u64,
       isStrict: optional(bool),
+      msSinceSkip: optional(varint),
       next: position,
       damaged: list(inRange(varint, 0, DAMAGED_KEYS_MAX), key),
       records: restList(

@@ -586,6 +586,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       r: "quorum",
       progress: 1_000,
       lacking: [3],
+      msSinceSkip: 5,
       unindexed: [keyOf("a", "b")],
       positions: ["\x00\x00/c\x00\x02"],
       hasMore: true,
@@ -660,6 +661,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     {
       kind: "rows-response",
       isStrict: true,
+      msSinceSkip: 5,
       id: 7,
       next: Uint8Array.of(9),
       damaged: [KEY],
@@ -679,6 +681,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       kind: "rows-response",
       id: 7,
       isStrict: undefined,
+      msSinceSkip: undefined,
       next: EMPTY_BYTES,
       damaged: [],
       records: [],

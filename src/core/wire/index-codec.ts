@@ -95,6 +95,7 @@ export const INDEX_RESPONSE: MessageSchema<IndexResponse, FrameKind> = {
     r: level,
     progress: inRange(varint, 0, COMPLETE),
     lacking: list(varint, partitionIndex),
+    msSinceSkip: varint,
     unindexed: list(varint, key),
     positions: list(varint, position),
     hasMore: bool,

@@ -348,12 +348,9 @@ export class BulkDataService {
     const isFenced = !isHinted && this.#host.layout().catalogue.isFenced(bucket);
     if (rows === undefined || isFenced) return this.#reject(request, requester, "busy");
     const [now, wallMs] = [performance.now(), this.#host.wallMs()];
-    const isSelected = (name: string): boolean => selectsBucket(request.prefix, name);
     // Rule X11: The rows may lack a transaction that has been acknowledged.
     const isHeld = (partition: number): boolean =>
-      held.some((each) => each.partition === partition) ||
-      subsystems.logs.skippedBuckets(now, partition).some(isSelected);
-    // Rule X14: After "busy", the client would ask only this node again.
+      held.some((each) => each.partition === partition);
     if (first !== undefined && !isHinted && isHeld(first)) {
       return this.#reject(request, requester, "unfinished-transaction");
     }
@@ -385,8 +382,9 @@ export class BulkDataService {
     }
     const next = binaryToBytes(listed.next);
     const isStrict = !this.#host.layout().catalogue.rules(bucket).isSloppy;
-    const response = { kind: "rows-response", id, isStrict, next, damaged, records } as const;
-    this.#respondToRead(request, requester, bucket, response);
+    const msSinceSkip = isHinted ? undefined : subsystems.logs.msSinceSkip(now);
+    const page = { id, isStrict, msSinceSkip, next, damaged, records };
+    this.#respondToRead(request, requester, bucket, { kind: "rows-response", ...page });
   }
 
   #read(request: BulkRowsRequest, requester: BulkRequester): void {

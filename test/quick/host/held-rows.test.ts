@@ -179,13 +179,15 @@ test("rule X11: a listing does not wait for a hold that is taken after its arriv
   await finishAll();
 });
 
-test("rule X14: a replica refuses a listing of a bucket whose finish it has skipped", async (t) => {
-  t.mock.method(CommitLogs.prototype, "skippedBuckets", (_now: number, partition: number) => {
-    return partition === 3 ? ["skipped"] : [];
-  });
-  assert.equal(await list("skipped/", listingPosition(3)), HELD);
-  assert.deepEqual(await list("skipped/"), [[], listingPosition(3)]);
-  assert.deepEqual(await list("absent/", listingPosition(3)), [[], ""]);
+test("rule X14: a scan asks again if a replica has skipped entries since its request", async (t) => {
+  const bucket = db.bucket("skipped", json<number>());
+  await bucket.put("k", 1);
+  let skipCount = 3;
+  t.mock.method(CommitLogs.prototype, "msSinceSkip", () => (skipCount-- > 0 ? 0 : 60_000));
+  const keys: unknown[] = [];
+  for await (const key of bucket.keys()) keys.push(key);
+  assert.deepEqual(keys, ["k"]);
+  assert.ok(skipCount < 0, "the scan has counted a response from before a skip");
 });
 
 test("intents and decisions: no client lists, counts, reads or writes them", async () => {

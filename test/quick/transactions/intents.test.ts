@@ -1,13 +1,14 @@
 /** What bypasses the leader of a held scope: expiry, tombstone GC, index queries and moves. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readLog, SKIPPED_MS } from "#src/core/commit-log/log-store.ts";
+import { readLog } from "#src/core/commit-log/log-store.ts";
 import type { LogMessage } from "#src/core/commit-log/messages.ts";
 import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts";
-import { AFTER_ALL, keyAt } from "#src/core/model/buckets/index-entry.ts";
+import { AFTER_ALL } from "#src/core/model/buckets/index-entry.ts";
 import { type Key, kindOf } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
+import { IndexPage } from "#src/core/protocol/index-page.ts";
 import { LOG_PARTITION } from "#src/core/storage/engine.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
@@ -41,12 +42,24 @@ function start(options: Partial<SimulationOptions> = {}) {
       for (const each of held) each.deliver();
     };
   };
-  /** Returns the keys that a node lists, or "lacking" if it does not count for the scope. */
-  const candidates = (node: NodeId, bucket = BUCKET, { partition }: TestScope = low) => {
+  /**
+   * Returns the keys that a node lists, or "lacking" if it does not count for the scope. The query
+   * has begun at `startedAt`.
+   */
+  const candidates = (
+    node: NodeId,
+    bucket = BUCKET,
+    { partition }: TestScope = low,
+    startedAt = sim.now,
+  ) => {
     const bounds = { from: "", to: AFTER_ALL, reverse: false, limit: 10 };
     const query = { ...bounds, epoch: sim.layout.epoch, bucket, paths: PATHS };
-    const { lacking, positions } = sim.node(node).readIndex({ ...query, isLinearizable: true })!;
-    return lacking.includes(partition) ? "lacking" : positions.map((each) => keyAt(bucket, each));
+    const selection = { ...query, isLinearizable: true, partitionOf: undefined, region: "" };
+    const page = new IndexPage(sim.layout, { ...selection, r: undefined }, undefined, 10);
+    const result = sim.node(node).readIndex(page.query)!;
+    page.add(node, result, sim.now - startedAt);
+    if (page.responseCount === 0 || result.lacking.includes(partition)) return "lacking";
+    return page.candidates().keys;
   };
   const rowCount = (key: Key): number =>
     sim.replicas(key).filter((node) => sim.row(node, key) !== undefined).length;
@@ -166,7 +179,7 @@ test("rule X11: a replica that lists a hold without its intent does not count fo
   sim.runFor(1_000);
   cut.stop();
   cluster.hold({ kind: "anti-entropy" });
-  sim.runFor(SKIPPED_MS + 1_000);
+  sim.runFor(1_000);
   assert.deepEqual(holdsOf(low, low.follower), holdsOf(low));
   assert.equal(candidates(low.follower), "lacking");
   assert.deepEqual(candidates(low.follower, "other"), []);
@@ -177,56 +190,79 @@ test("rule X11: a replica that lists a hold without its intent does not count fo
   settle();
 });
 
-test("rule X14: a replica that skips a finish does not count for its buckets for a while", () => {
-  const buckets = { [BUCKET]: INDEXED, other: INDEXED };
-  const cluster = start({ buckets, config: WITHOUT_REPAIR });
+test("rule X14: a replica that skips a finish counts only for the queries that begin later", () => {
+  const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
   const { sim, low, commitUnfinished, candidates, cutOff, holdsOf, sendTo, settle } = cluster;
   const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
   const finish = commitUnfinished([put(low.key, '{"n":1}')]);
-  const cut = cutOff(low.follower);
+  const [startedAt, cut] = [sim.now, cutOff(low.follower)];
   finish();
   write();
-  assert.deepEqual(candidates(low.follower), [low.key]);
+  assert.deepEqual(candidates(low.follower, BUCKET, low, startedAt), [low.key]);
   cut.stop();
   write();
   assert.deepEqual(holdsOf(low, low.follower), []);
-  assert.deepEqual([candidates(low.follower), candidates(low.follower, "other")], ["lacking", []]);
-  sim.runFor(SKIPPED_MS - 100);
-  assert.equal(candidates(low.follower), "lacking");
-  sim.runFor(100);
   assert.notEqual(candidates(low.follower), "lacking");
+  sim.runFor(20_000);
+  assert.equal(candidates(low.follower, BUCKET, low, startedAt), "lacking");
   settle();
 });
+
+for (const restarts of [false, true]) {
+  const when = restarts ? ", also after a restart" : "";
+  test(`rule X14: a replica that drops the last entry of an earlier term does not count${when}`, () => {
+    const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
+    const { sim, low, candidates, cutOff, sendTo, stored, settle } = cluster;
+    const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
+    sendTo(low.key, "", putOf('{"n":1}'));
+    const [startedAt, cut] = [sim.now, cutOff(low.follower)];
+    cluster.endTerm(low, sim.replicas(low.key)[2]);
+    write();
+    cut.stop();
+    write();
+    if (restarts) {
+      cluster.hold({ kind: "anti-entropy" });
+      sim.node(low.follower).crash();
+      sim.node(low.follower).restart();
+      sim.runFor(500);
+    }
+    assert.equal(stored(low.key, low.follower), undefined);
+    assert.equal(candidates(low.follower, BUCKET, low, startedAt), "lacking");
+    assert.deepEqual(candidates(low.follower), []);
+    settle();
+  });
+}
 
 test("rule X14: a replica that has accepted a finish skips it if it misses the end of the term", () => {
   const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
   const { sim, low, commitUnfinished, candidates, cutOff, sendTo, sequenceAt, settle } = cluster;
   const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
   commitUnfinished([put(low.key, '{"n":1}')])();
-  const [finish, cut] = [sequenceAt(low.follower), cutOff(low.follower)];
+  const [startedAt, finish, cut] = [sim.now, sequenceAt(low.follower), cutOff(low.follower)];
   cluster.endTerm(low, sim.replicas(low.key)[2]);
   write();
   cut.stop();
   write();
-  assert.deepEqual([sequenceAt(low.follower), candidates(low.follower)], [finish + 2, "lacking"]);
+  assert.equal(sequenceAt(low.follower), finish + 2);
+  assert.equal(candidates(low.follower, BUCKET, low, startedAt), "lacking");
   settle();
 });
 
 test("rule X14: a replica that skips entries keeps the acknowledged write in its last one", () => {
   const cluster = start({ buckets: { [BUCKET]: INDEXED }, config: WITHOUT_REPAIR });
-  const { low, candidates, cutOff, sendTo, stored, settle } = cluster;
+  const { sim, low, candidates, cutOff, sendTo, stored, settle } = cluster;
   const write = () => sendTo(low.keyOf("b", HOME), "", putOf("1"));
   sendTo(low.key, "", putOf('{"n":1}'));
   assert.deepEqual(
     [candidates(low.follower), stored(low.key, low.follower)],
     [[low.key], undefined],
   );
-  const cut = cutOff(low.follower);
+  const [startedAt, cut] = [sim.now, cutOff(low.follower)];
   write();
   cut.stop();
   write();
   assert.deepEqual(
-    [candidates(low.follower), stored(low.key, low.follower)],
+    [candidates(low.follower, BUCKET, low, startedAt), stored(low.key, low.follower)],
     [[low.key], '{"n":1}'],
   );
   settle();
@@ -237,11 +273,11 @@ test("rule X14: a replica that skips entries within a hold still counts", () => 
   const { sim, low, commitUnfinished, candidates, cutOff, settle } = cluster;
   const finish = commitUnfinished([put(low.key, '{"n":1}')]);
   sim.runFor(200);
-  const cut = cutOff(low.follower);
+  const [startedAt, cut] = [sim.now, cutOff(low.follower)];
   sim.runFor(1_100);
   cut.stop();
   sim.runFor(600);
-  assert.deepEqual(candidates(low.follower), [low.key]);
+  assert.deepEqual(candidates(low.follower, BUCKET, low, startedAt), [low.key]);
   finish();
   settle();
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { type LogStore, PartitionLog, SKIPPED_MS } from "#src/core/commit-log/log-store.ts";
+import { type LogStore, PartitionLog } from "#src/core/commit-log/log-store.ts";
 import { LoggedIntents } from "#src/core/commit-log/logged-intents.ts";
 import { type LogEntry, NO_ENTRY } from "#src/core/commit-log/messages.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
@@ -71,19 +71,4 @@ test("rule X11: an intent that a replica lacks blocks the keys of its scope and 
     keys.map((key) => intents.mayWrite(0, key)),
     [true, true, false, false],
   );
-});
-
-test("rule X14: each skipped finish adds its buckets, and starts the time again", () => {
-  const { log, accept } = replica();
-  const kept = holdOf(9, 9, "kept");
-  accept(entryOf(holdOf(1, 1, "a"), kept), entryOf(kept));
-  log.onGap(1_000, entryOf(kept));
-  accept(NO_ENTRY, entryOf(holdOf(2, 1, "b"), kept));
-  log.onGap(2_000, entryOf(holdOf(3, 1, "b"), kept));
-  accept(NO_ENTRY, entryOf(kept));
-  log.onGap(3_000, entryOf(kept));
-  assert.deepEqual(log.skippedBuckets(2_000 + SKIPPED_MS - 1), ["a", "b"]);
-  assert.deepEqual(log.skippedBuckets(2_000 + SKIPPED_MS), []);
-  log.onGap(2_000 + SKIPPED_MS, NO_ENTRY);
-  assert.deepEqual(log.skippedBuckets(2_000 + SKIPPED_MS), ["kept"]);
 });

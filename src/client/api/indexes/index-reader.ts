@@ -22,7 +22,7 @@ import {
 } from "../../request/call-options.ts";
 import { aborted } from "../../request/call.ts";
 import { CallRetries, unlessClosed } from "../../request/call-retries.ts";
-import { sleep } from "../../request/clock.ts";
+import { sleep, SYSTEM_CLOCK } from "../../request/clock.ts";
 import { GrammeError, levelMismatch } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { outsideCallback, refuseInCallback } from "../../request/running-callback.ts";
@@ -292,6 +292,8 @@ function ask(
   endsAt = Infinity,
 ): Promise<void> {
   const request = { kind: "index-request", ...page.query } as const;
+  const clock = rows.clock ?? SYSTEM_CLOCK;
+  const startedAt = clock.now();
   let isDone = false;
   let timer: NodeJS.Timeout | undefined;
   return new Promise<void>((resolve, reject) => {
@@ -299,7 +301,7 @@ function ask(
     const asked = page.members.map(async (member) => {
       const response = unlessClosed(await rows.copy(member, request));
       if (isDone || response.kind !== "index-response") return;
-      page.add(member, response);
+      page.add(member, response, clock.now() - startedAt);
       if ((isDone = isEnough())) resolve();
     });
     Promise.all(asked).then(() => resolve(), reject);

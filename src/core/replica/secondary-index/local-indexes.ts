@@ -59,6 +59,7 @@ export interface LocalIndexesDeps {
   readonly hasLostVotes: (partition: number, bucket: string) => boolean;
   /** The deltas of a bucket that may be chosen in a commit log, but are not in the rows yet. */
   readonly loggedRows: (bucket: string) => readonly RowDelta[];
+  readonly msSinceSkip: () => number;
 }
 
 /** The place in the partition that a build is reading. A restart repeats that partition. */
@@ -172,6 +173,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
       r: config.r,
       progress: index === undefined ? 0 : this.#progressOf(index),
       lacking: this.lackingPartitions(isUsable ? index : undefined, query),
+      msSinceSkip: this.#deps.msSinceSkip(),
       unindexed: isUsable ? unindexed : [],
       positions: positions.slice(0, limit),
       hasMore: positions.length > limit,

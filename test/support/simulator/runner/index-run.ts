@@ -155,7 +155,7 @@ export class IndexClient {
         if (sim.phase === "safety" && random.chance(GIVE_UP_RATE)) return done();
         this.#after(MS_MEAN.retry, () => readPage(after));
       };
-      this.#ask(page, [...page.members], retry, () => {
+      this.#ask(page, sim.now, [...page.members], retry, () => {
         this.#readKeys(page, record, retry, (next) => {
           if (next !== undefined) return readPage(next);
           this.#completed++;
@@ -168,15 +168,21 @@ export class IndexClient {
   }
 
   /** Reads one member at a time, and stops as soon as the page has its quorums. */
-  #ask(page: IndexPage, members: NodeId[], retry: () => void, done: () => void): void {
+  #ask(
+    page: IndexPage,
+    startedAt: number,
+    members: NodeId[],
+    retry: () => void,
+    done: () => void,
+  ): void {
     const [sim, random] = [this.#sim, this.#random];
     const [member] = members.splice(random.integer(Math.max(1, members.length)), 1);
     if (member === undefined) return retry();
     const isSilent = sim.phase === "safety" && random.chance(SILENT_RATE);
     const result = isSilent ? undefined : sim.node(member).readIndex(page.query);
-    if (result !== undefined) page.add(member, result);
+    if (result !== undefined) page.add(member, result, sim.now - startedAt);
     if (page.isCovered) return done();
-    this.#after(MS_MEAN.response, () => this.#ask(page, members, retry, done));
+    this.#after(MS_MEAN.response, () => this.#ask(page, startedAt, members, retry, done));
   }
 
   #readKeys(
