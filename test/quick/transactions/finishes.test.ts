@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
-import { decisionKeyOf, intentKeyOf } from "#src/core/protocol/transaction-rows.ts";
+import { intentKeyOf } from "#src/core/protocol/transaction-rows.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import { valueOf } from "../../support/scenarios/one-member.ts";
@@ -19,6 +19,11 @@ import {
   type TransactionCluster,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
+import {
+  besideOf,
+  unknownPrepareOf,
+  writeWithoutFollower,
+} from "../../support/scenarios/transaction-setup.ts";
 
 test("rule X9: a late finish does not decide a later attempt", () => {
   const { low, high, commit, holdResponses, holdsOf, steps, sendStep, read, settle } =
@@ -118,16 +123,14 @@ test("rule X9: a repeated finish does not end the hold of the next attempt", () 
 
 test("finishes: a prepare and its drop can be in one entry", () => {
   const cluster = transactionCluster();
-  const { sim, low, high, findScope, commit, holdLog, holdsOf, intentOf, sendStep, sendTo } =
-    cluster;
-  const beside = findScope((each) => each.partition === low.partition && each.scope !== low.scope);
+  const { sim, low, high, commit, holdLog, holdsOf, intentOf, sendStep, sendTo } = cluster;
+  const beside = besideOf(cluster, low);
   sendTo(low.key, "incr");
   const entries = holdLog(low);
   sendTo(beside.key, "incr");
   const written = entriesOf(cluster, low);
-  const decisionKey = decisionKeyOf(sim.layout.partitioner, high.partition, 0);
-  const step = { attempt: 7, decisionKey, scope: low.scope };
-  const prepare = sendStep({ ...step, kind: "prepare" }, { items: [mutate(low.key)] });
+  const step = unknownPrepareOf(cluster);
+  const prepare = sendStep(step, { items: [mutate(low.key)] });
   const drop = sendStep({ ...step, kind: "drop" });
   entries.release();
   const intentKey = intentKeyOf(sim.layout.partitioner, low.scope);
@@ -139,9 +142,9 @@ test("finishes: a prepare and its drop can be in one entry", () => {
 });
 
 test("rule X12: a finish that times out before its entry keeps the hold, and is repeated", () => {
-  const { sim, low, high, findScope, commit, holdSteps, holdLog, stepsOf, sendTo, ...rest } =
-    transactionCluster({ config: { requestTimeoutMs: 200 } });
-  const beside = findScope((each) => each.partition === low.partition && each.scope !== low.scope);
+  const cluster = transactionCluster({ config: { requestTimeoutMs: 200 } });
+  const { sim, low, high, commit, holdSteps, holdLog, stepsOf, sendTo, ...rest } = cluster;
+  const beside = besideOf(cluster, low);
   const finishes = holdSteps("apply");
   commit([mutate(low.key), mutate(high.key)]);
   const entries = holdLog(low);
@@ -202,10 +205,9 @@ test("rule X12: a finish and an ask pass the admission limit of a full node", ()
 });
 
 test("rule X12: a prepare counts toward the admission limit of its participant, but not its home", () => {
-  const { low, high, findScope, commit, holdLog, sendTo, settle } = transactionCluster({
-    config: { inFlightMax: 1 },
-  });
-  const beside = findScope((each) => each.partition === low.partition && each.scope !== low.scope);
+  const cluster = transactionCluster({ config: { inFlightMax: 1 } });
+  const { low, high, commit, holdLog, sendTo, settle } = cluster;
+  const beside = besideOf(cluster, low);
   const items = [mutate(low.key), mutate(high.key)];
   assert.equal(commit(items).result, "result");
   const entries = holdLog(low);
@@ -278,11 +280,9 @@ test("finishes: an expired key is not removed before the deltas that keep it ali
 });
 
 test("finishes: a leader that has missed a key reads it before it applies a delta to it", () => {
-  const { sim, low, high, commit, hold, holdSteps, holdsOf, sendTo, stored, settle } =
-    transactionCluster();
-  const missed = hold({ kind: "log-accept", from: low.leader, to: low.follower });
-  for (const name of "abcd") sendTo(low.keyOf(name), "set 5");
-  missed.stop();
+  const cluster = transactionCluster();
+  const { sim, low, high, commit, holdSteps, holdsOf, sendTo, stored, settle } = cluster;
+  writeWithoutFollower(cluster, low, "set 5");
   const finishes = holdSteps("apply");
   assert.equal(commit([mutate(low.key, "expire 100"), mutate(high.key)]).result, "result");
   assert.equal(stored(low.key, low.follower), undefined);

@@ -9,7 +9,6 @@ import type { ResultOutcome } from "#src/core/protocol/outcomes.ts";
 import { decodeRangeResult, RANGE_END } from "#src/core/protocol/range.ts";
 import { clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
-import { decisionKeyOf } from "#src/core/protocol/transaction-rows.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { type OpenRequest, resultIn } from "../../support/scenarios/log-calls.ts";
 import { PLAIN_GET, POWER_CUT, putOf, valueOf } from "../../support/scenarios/one-member.ts";
@@ -23,6 +22,11 @@ import {
   type TransactionCluster,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
+import {
+  besideOf,
+  holdFinishesAndAsks,
+  unknownPrepareOf,
+} from "../../support/scenarios/transaction-setup.ts";
 
 test("rule X1: a part that only checks holds its scope until the decision", () => {
   const { low, high, commit, holdResponses, holdsOf, intentOf, read, resultOf, settle } =
@@ -52,11 +56,10 @@ test("rule X2: a get and a write of a held scope wait for the finish", () => {
 });
 
 test("rule X3: a new term inherits a hold through later entries, and applies its intent", () => {
-  const { sim, low, high, findScope, commit, holdSteps, holdsOf, sendTo, resultOf, settle } =
-    transactionCluster();
-  const other = findScope((each) => each.partition === low.partition && each.scope !== low.scope);
-  holdSteps("apply");
-  const asks = holdSteps("ask");
+  const cluster = transactionCluster();
+  const { sim, low, high, commit, holdsOf, sendTo, resultOf, settle } = cluster;
+  const other = besideOf(cluster, low);
+  const [, asks] = holdFinishesAndAsks(cluster);
   assert.equal(commit([put(low.key, "5"), put(high.key, "5")]).result, "result");
   for (const count of [1, 2, 3]) assert.equal(sendTo(other.key, "incr").result, count);
   assert.equal(holdsOf(low, low.follower).length, 1);
@@ -76,10 +79,6 @@ function valuesIn({ outcome }: OpenRequest): readonly unknown[] | undefined {
   return page?.entries.map(({ values }) => utf8Decode(values[0]!));
 }
 
-function besideOf({ findScope }: TransactionCluster, { partition, scope }: TestScope): TestScope {
-  return findScope((each) => each.partition === partition && each.scope !== scope);
-}
-
 function runOf({ sendTo, newCall }: TransactionCluster, ...keys: readonly Key[]): OpenRequest {
   const later = keys.slice(1).map((key) => commandRequest(key, redisCall("incr")));
   return sendTo(keys[0]!, "incr", { later, call: newCall() });
@@ -87,10 +86,9 @@ function runOf({ sendTo, newCall }: TransactionCluster, ...keys: readonly Key[])
 
 test("rule X1: a participant refuses a part with a key outside of the scope that it names", () => {
   const cluster = transactionCluster();
-  const { sim, low, high, sendStep, holdsOf, read, settle } = cluster;
+  const { low, sendStep, holdsOf, read, settle } = cluster;
   const beside = besideOf(cluster, low);
-  const decisionKey = decisionKeyOf(sim.layout.partitioner, high.partition, 0);
-  const step = { kind: "prepare", attempt: 7, decisionKey, scope: low.scope } as const;
+  const step = unknownPrepareOf(cluster);
   for (const keys of [[beside.key], [low.key, beside.key]]) {
     assert.equal(
       sendStep(step, { items: keys.map((key) => mutate(key)) }).result,
@@ -235,9 +233,9 @@ test("rule X3: one member keeps a hold through a power cut, and ends it for good
 
 test("rule X3: an entry lists each hold of its log until that one is finished", () => {
   const cluster = transactionCluster();
-  const { low, high, commit, holdSteps, holdsOf, endTerm, sendTo, stepsOf, settle } = cluster;
+  const { low, high, commit, holdsOf, endTerm, sendTo, stepsOf, settle } = cluster;
   const beside = besideOf(cluster, low);
-  const [finishes] = [holdSteps("apply"), holdSteps("ask")];
+  const [finishes] = holdFinishesAndAsks(cluster);
   commit([low.key, low.keyOf("b"), low.keyOf("a", "other"), high.key].map((key) => mutate(key)));
   commit([mutate(beside.key), mutate(high.key)]);
   const [first, second] = stepsOf("prepare").map(({ step: { attempt, decisionKey, scope } }) => {
@@ -300,9 +298,9 @@ test("holds: a request that waits for a hold starts over when the term ends", ()
 });
 
 test("holds: a hold that lasts keeps its leader, and requests for its scope are refused", () => {
-  const { sim, low, high, commit, hold, holdSteps, sendTo, read, resultOf, settle } =
-    transactionCluster();
-  const held = [holdSteps("apply"), holdSteps("ask")];
+  const cluster = transactionCluster();
+  const { sim, low, high, commit, hold, sendTo, read, resultOf, settle } = cluster;
+  const held = holdFinishesAndAsks(cluster);
   commit([put(low.key, "5"), put(high.key, "5")]);
   const elections = hold({ kind: "log-prepare" });
   assert.equal(resultOf(sendTo(low.key, "incr")), "OVERLOADED");

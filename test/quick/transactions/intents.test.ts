@@ -23,6 +23,7 @@ import {
   type TestScope,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
+import { holdFinishesAndAsks } from "../../support/scenarios/transaction-setup.ts";
 
 const HOME = "homes";
 const PATHS = ["n"];
@@ -33,9 +34,9 @@ const WITHOUT_REPAIR = { hintedHandoff: false, antiEntropyIntervalMs: 3_600_000 
 /** Adds a way to leave the participants of an acknowledged transaction without their finish. */
 function start(options: Partial<SimulationOptions> = {}) {
   const cluster = transactionCluster({ partitions: 16, ...options });
-  const { sim, low, high, commit, holdSteps } = cluster;
+  const { sim, low, high, commit } = cluster;
   const commitUnfinished = (items: readonly AtomicItem[], home = high.keyOf("a", HOME)) => {
-    const held = [holdSteps("apply"), holdSteps("ask")];
+    const held = holdFinishesAndAsks(cluster);
     assert.equal(commit([...items, put(home, "1")], { key: home }).result, "result");
     return (): void => {
       for (const each of held) each.stop();

@@ -29,6 +29,7 @@ import {
   type TestScope,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
+import { besideOf, writeWithoutFollower } from "../../support/scenarios/transaction-setup.ts";
 
 const SMALL_SLICES = { collections: { rowLimits: { parts: 1, bytes: 1_024 }, sliceRows: 2 } };
 const UNIQUE = { group: "users", indexes: { name: { paths: ["name"], unique: true } } } as const;
@@ -299,11 +300,9 @@ for (const place of ["low", "high"] as const) {
   const role = place === "high" ? "home" : "participant";
   test(`parts: a ${role} that has missed a write reads the checked key from a quorum`, () => {
     const cluster = transactionCluster();
-    const { sim, low, high, commit, hold, sendTo, stored, resultOf, settle } = cluster;
+    const { sim, low, high, commit, stored, resultOf, settle } = cluster;
     const [scope, other] = place === "low" ? [low, high] : [high, low];
-    const missed = hold({ kind: "log-accept", from: scope.leader, to: scope.follower });
-    for (const name of "abcd") sendTo(scope.keyOf(name), "incr");
-    missed.stop();
+    writeWithoutFollower(cluster, scope, "incr");
     sim.node(scope.leader).crash();
     assert.equal(stored(scope.key, scope.follower), undefined);
     const open = commit([mutate(other.key)], { checks: [absent(scope.key)] });
@@ -314,12 +313,9 @@ for (const place of ["low", "high"] as const) {
 
 test("parts: an intent keeps its room under a size limit until it is finished", () => {
   const roomAfter = (isFinished: boolean): number => {
-    const { low, high, findScope, commit, holdSteps, sendTo } = transactionCluster({
-      buckets: { small: { maxKeys: 48, policy: "reject" } },
-    });
-    const beside = findScope(
-      (each) => each.partition === low.partition && each.scope !== low.scope,
-    );
+    const cluster = transactionCluster({ buckets: { small: { maxKeys: 48, policy: "reject" } } });
+    const { low, high, commit, holdSteps, sendTo } = cluster;
+    const beside = besideOf(cluster, low);
     if (!isFinished) holdSteps("apply");
     assert.equal(commit([put(low.keyOf("a", "small"), "1"), put(high.key, "1")]).result, "result");
     let room = 0;
