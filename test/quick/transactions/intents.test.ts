@@ -23,7 +23,7 @@ import {
   type TestScope,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
-import { holdFinishesAndAsks } from "../../support/scenarios/transaction-setup.ts";
+import { besideOf, holdFinishesAndAsks } from "../../support/scenarios/transaction-setup.ts";
 
 const HOME = "homes";
 const PATHS = ["n"];
@@ -155,6 +155,17 @@ test("rule X11: every replica lists the values of an intent in an index, also af
   expectListed();
   settle();
   expectListed();
+});
+
+test("rule X11: a replica tells apart the intents of one attempt in two scopes of its log", () => {
+  const cluster = start({ buckets: { [BUCKET]: INDEXED } });
+  const { sim, low, commitUnfinished, candidates, settle } = cluster;
+  const keys = [low.key, besideOf(cluster, low).key].toSorted();
+  // The last entry has the second intent, and the rows have the first one.
+  const finish = commitUnfinished(keys.map((key) => put(key, '{"n":1}')));
+  for (const node of sim.nodes) assert.deepEqual([candidates(node)].flat().toSorted(), keys);
+  finish();
+  settle();
 });
 
 test("rule X11: an index that is built during a hold lists the values of its intent", () => {
