@@ -45,16 +45,29 @@ export const TARGETS: readonly Target[] = [
   },
   {
     sources: [
+      "src/backup/archive/open-transactions.ts",
+      "src/backup/archive/snapshot.ts",
       "src/core/cross-partition/cross-partition.ts",
       "src/core/cross-partition/decision-rows.ts",
       "src/core/cross-partition/home.ts",
+      "src/core/cross-partition/orphaned-intents.ts",
       "src/core/cross-partition/part",
       "src/core/cross-partition/steps.ts",
       "src/core/model/ring/scope.ts",
       "src/core/plans/held-scopes.ts",
       "src/core/protocol/batch-parts.ts",
     ],
-    tests: TRANSACTION_TESTS,
+    tests: ["src/core/cross-partition/orphaned-intents.test.ts", ...TRANSACTION_TESTS],
+    otherFunctions: {
+      "src/backup/archive/snapshot.ts": [
+        // The choice of the moment and of the rows
+        ...["load", "constructor", "bucket", "prefixIn", "#select", "Symbol.asyncDispose"],
+        // Reports
+        ...["buckets", "lostRows", "incompleteBuckets", "#addHeader"],
+        // The reading of the merged rows
+        ...["keys", "stateOf", "groupChunks"],
+      ],
+    },
   },
   {
     sources: [

@@ -130,3 +130,11 @@ test("snapshots: a backup without an intent or a decision is partial, and says s
     assert.equal(/transaction/.test(backupWarnings(snapshot.manifest, []).join()), isPartial);
   }
 });
+
+test("snapshots: the buckets are those of the journal at the moment, not those of the base", async () => {
+  const archive = await archiveOf([], [], {
+    buckets: [["removed", { kind: "dynamo", ttlMs: 1_000 }]],
+  });
+  await using snapshot = await Snapshot.load(archive, {});
+  assert.deepEqual(snapshot.buckets, []);
+});
