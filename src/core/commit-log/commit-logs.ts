@@ -200,10 +200,11 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   start(now: Instant): void {
     const { layout, self } = this.#env;
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
-      if (layout().isHolder(self, partition)) this.#watch(now, partition);
+      if (!layout().isHolder(self, partition)) continue;
+      this.#watch(now, partition);
+      // Rule X14: This node may have skipped entries just before it has restarted.
+      if (layout().holders(partition).all.length > 1) this.#env.store.skippedAt = now;
     }
-    // Rule X14: This node may have skipped entries just before it has restarted.
-    if (this.hasLogs && layout().nodes.length > 1) this.#env.store.skippedAt = now;
     this.recovery.start(now);
   }
 
