@@ -153,8 +153,12 @@ export function tombstoneGcStore(node: StoreDeps): TombstoneGcStore {
       node.logs.holds(partition, key) ||
       node.layouts.misplaced.mayHave(bucketOf(key)),
     hasOpenValue: (key) => node.coordinator.openKeys.hasValueOf(key),
-    collect: (partition, key, digest, kind, isConfirmed, isLeader) =>
-      node.replica.collect({ partition, key }, digest, kind, isConfirmed, isLeader),
+    collect: (partition, key, digest, kind, isConfirmed, isLeader) => {
+      // Rule L35: A repeated delete may have entered the log since the confirmation. It leaves the
+      // same row, so the digest does not show it.
+      if (kind !== "expired" && node.logs.holds(partition, key)) return;
+      node.replica.collect({ partition, key }, digest, kind, isConfirmed, isLeader);
+    },
     persist: (write, onCompleted) => persist(node, write, onCompleted),
   };
 }

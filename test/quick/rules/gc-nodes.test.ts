@@ -167,6 +167,16 @@ test("rule G15: a late request to collect removes neither a newer value nor a ne
   }
 });
 
+test("rule L35: a confirmed tombstone stays if the log has got a delta of its key since", (t) => {
+  const nodes = new GcNodes();
+  nodes.putAndDelete();
+  const collect = holdGc(nodes, "gc-collect", "b");
+  assert.ok(nodes.runUntil(() => collect.held.length > 0, COLLECTION_MS));
+  t.mock.method(nodes.cluster.at("b").node.subsystems.logs, "holds", () => true);
+  collect.release();
+  assert.equal(nodes.holders(), "b");
+});
+
 test("rule G15: an unreadable row is removed only if no write has followed its confirmation", () => {
   for (const isWritten of [false, true]) {
     const nodes = new GcNodes();
