@@ -57,10 +57,13 @@ export class PreparePlan implements Plan {
     const part = this.#part.run(now, write);
     if (part === undefined || "kind" in part) return part;
     const { changes, result } = part;
-    const intent = changes.length === 0 ? undefined : this.#intentOf(write, changes);
+    // Rule X2: A write that changes nothing has an intent too. Its result has the fencing token of
+    // this prepare, so no read with a later token may take effect before the transaction.
+    const written = [...this.#part.whole.writes(write), ...changes.map(({ key }) => key)];
+    const intent = written.length === 0 ? undefined : this.#intentOf(write, changes);
     if (intent !== undefined && "kind" in intent) return intent;
     const { attempt, decisionKey, scope } = this.#step;
-    const buckets = [...new Set(changes.map(({ key }) => bucketOf(key)))];
+    const buckets = [...new Set(written.map(bucketOf))];
     const budget = write.env.turns.budgetOf(write.admitted);
     const held = new HeldScope({ attempt, decisionKey, scope, buckets }, now, changes, budget);
     // Rule X13: The decision must not reach a backup that lacks the intent.

@@ -44,3 +44,15 @@ test("rule X2: a scope without an intent serves reads and checks, but no batch t
   assert.deepEqual([resultOf(open), resultOf(write)], ["result", "result"]);
   settle();
 });
+
+test("rule X2: a part whose writes change nothing makes reads wait, because it returns a token", () => {
+  const { low, high, commit, holdResponses, sendTo, resultOf, settle } = transactionCluster();
+  const prepared = holdResponses("prepare");
+  const open = commit([remove(low.key), put(high.key, "1")]);
+  prepared.stop();
+  const get = sendTo(low.key);
+  assert.equal(get.result, undefined);
+  prepared.deliver();
+  assert.deepEqual([resultOf(open), resultOf(get)], ["result", "not-found"]);
+  settle();
+});

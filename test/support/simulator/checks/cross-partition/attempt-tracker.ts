@@ -9,7 +9,7 @@ import type { LogEntry } from "#src/core/commit-log/messages.ts";
 import { isReserved } from "#src/core/model/buckets/catalogue.ts";
 import { registerValue } from "#src/core/model/causality/register.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/keys/key.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { scopeOf } from "#src/core/model/ring/scope.ts";
 import type { Attempt } from "#src/core/protocol/cross-partition.ts";
@@ -45,8 +45,10 @@ export interface AttemptRecord {
 export interface PartRecord extends Place {
   readonly attempt: AttemptRecord;
   readonly scope: number;
-  /** It is empty if the part only checks. */
+  /** It is empty if the part changes nothing. */
   readonly intent: readonly RowDelta[];
+  /** The buckets that the part writes, even without a change. It is empty if it only checks. */
+  readonly buckets: readonly string[];
   /** The changes of the scope that were chosen while the part held it. */
   readonly changes: RowDelta[];
   finish: Place | undefined;
@@ -134,7 +136,7 @@ export class AttemptTracker implements LogListener {
     this.sequences[partition] = sequence;
     const place = { partition, sequence };
     for (const row of entry.rows) {
-      if (row.key.startsWith(INTENT_PREFIX)) this.#onIntentRow(place, row);
+      if (row.key.startsWith(INTENT_PREFIX)) this.#onIntentRow(place, row, entry);
       else if (row.key.startsWith(DECISION_PREFIX)) {
         this.#onDecisionRow(place, row.key, deltaOf(row.delta));
       } else this.holderOf(partition, row.key)?.changes.push(row);
@@ -143,7 +145,7 @@ export class AttemptTracker implements LogListener {
       const isListed = entry.holds.some(({ scope, attempt }) => {
         return scope === part.scope && attempt === part.attempt.id;
       });
-      if (!isListed && part.intent.length === 0) this.#finish(place, part);
+      if (!isListed && part.buckets.length === 0) this.#finish(place, part);
     }
     for (const hold of entry.holds) {
       const isOld = previous.holds.some(({ scope, attempt }) => {
@@ -178,13 +180,14 @@ export class AttemptTracker implements LogListener {
     }
   }
 
-  #onIntentRow(place: Place, { key, delta }: RowDelta): void {
+  #onIntentRow(place: Place, { key, delta }: RowDelta, { holds }: LogEntry): void {
     const scope = Number.parseInt(key.slice(INTENT_PREFIX.length));
     const [dot] = deltaOf(delta).dots;
     this.intentKeys.add(key);
     if (dot !== undefined) {
       const intent = decodeIntent(registerValue(dot))!;
-      return this.#prepare(place, intent, scope, intent.rows);
+      const listed = holds.find((each) => each.scope === scope && each.attempt === intent.attempt);
+      return this.#prepare(place, intent, scope, intent.rows, listed?.buckets);
     }
     const part = this.holdersIn(place.partition).get(scope);
     if (part !== undefined) this.#finish(place, part);
@@ -203,9 +206,16 @@ export class AttemptTracker implements LogListener {
     return true;
   }
 
-  #prepare(place: Place, named: Attempt, scope: number, intent: readonly RowDelta[]): void {
+  #prepare(
+    place: Place,
+    named: Attempt,
+    scope: number,
+    intent: readonly RowDelta[],
+    listed: readonly string[] = [],
+  ): void {
     const attempt = this.#attemptOf(named);
-    const part = { ...place, attempt, scope, intent, changes: [], finish: undefined };
+    const buckets = [...new Set([...intent.map(({ key }) => bucketOf(key)), ...listed])];
+    const part = { ...place, attempt, scope, intent, buckets, changes: [], finish: undefined };
     const holders = (this.#holders[place.partition] ??= new Map());
     const holder = holders.get(scope);
     holders.set(scope, part);

@@ -4,7 +4,7 @@
  * intent, and every hold ends once the faults have.
  */
 import type { LogEntry } from "#src/core/commit-log/messages.ts";
-import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { scopeOf } from "#src/core/model/ring/scope.ts";
 import type { ScopeHold } from "#src/core/protocol/cross-partition.ts";
@@ -150,7 +150,7 @@ class HeldScopesChecker extends AttemptChecker implements AttemptListener {
     this.logs.update();
     for (const holder of holders.slice(0, 1 + laterOutcomesOf(outcome).length)) {
       // Without an intent, the rows have every acknowledged write, as a linearizable read needs.
-      if (!holder?.intent.length || !this.isIntact(holder)) continue;
+      if (!holder?.buckets.length || !this.isIntact(holder)) continue;
       this.expect(holder.finish !== undefined, "X2", holder.partition, () => {
         return `${node} answered a request while ${nameOfPart(holder)} held its key`;
       });
@@ -158,8 +158,7 @@ class HeldScopesChecker extends AttemptChecker implements AttemptListener {
   }
 }
 
-function holdOf({ attempt: { id, decisionKey }, scope, intent }: PartRecord): ScopeHold {
-  const buckets = [...new Set(intent.map(({ key }) => bucketOf(key)))];
+function holdOf({ attempt: { id, decisionKey }, scope, buckets }: PartRecord): ScopeHold {
   return { attempt: id, decisionKey, scope, buckets };
 }
 

@@ -52,10 +52,10 @@ class JournaledStepsChecker extends AttemptChecker implements AttemptListener, L
   onDecided(attempt: AttemptRecord, replaced: AttemptRecord | undefined): void {
     const step = `the decision of attempt ${attempt.id}`;
     for (const part of attempt.parts) {
-      if (part.intent.length > 0) this.#check(step, part, `the prepare of ${nameOfPart(part)}`);
+      if (part.buckets.length > 0) this.#check(step, part, `the prepare of ${nameOfPart(part)}`);
     }
     for (const part of replaced?.parts ?? []) {
-      if (part.intent.length === 0 || part.finish === undefined) continue;
+      if (part.buckets.length === 0 || part.finish === undefined) continue;
       this.#check(step, part.finish, `the finish of ${nameOfPart(part)}, whose row it uses`);
     }
   }
