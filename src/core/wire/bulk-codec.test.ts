@@ -44,6 +44,7 @@ test("bulk codec: limits the position size in requests and responses", () => {
       kind: "rows-response",
       id: 1,
       isStrict: false,
+      msSinceSkip: undefined,
       next,
       damaged: [],
       records: [{ ...ROW, value: undefined }],
