@@ -2,9 +2,9 @@
  * Decides whether a replica's response counts for a listing or an index query.
  *
  * Such a reader asks a majority of the replicas, and not the leader. One of them has accepted each
- * acknowledged write of a linearizable bucket. If that replica skips entries of the log, it can drop
- * the write before it is in its rows. A majority has the write in its rows by then, but the other
- * replicas may have responded earlier.
+ * acknowledged write of a linearizable bucket. If that replica skips entries of the log, it can
+ * drop the write before it is in its rows. A majority has the write in its rows by then, but the
+ * other replicas may have responded earlier.
  *
  * A skip before the start of the read is harmless, because all responses are later. The replica and
  * the reader compare only durations, so their clocks need not agree.
