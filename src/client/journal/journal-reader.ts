@@ -281,7 +281,7 @@ export class JournalReader {
       const { node, author } = read;
       if (author !== "" || this.#retryAt.has(node) || this.#waitingAt.has(node)) continue;
       this.#waitingAt.add(node);
-      void this.#send(read, true).then((response) => {
+      void this.#send({ ...read, bytesMax: 0 }, true).then((response) => {
         this.#waitingAt.delete(node);
         // A node with too many waiting requests is read at a fixed rate instead.
         if (response === undefined) this.#pauseMs = PAUSE_MS.max;

@@ -15,9 +15,9 @@ import { CausalRecord, EXPIRING, KEY_TTL, REGISTER } from "../../core/model/caus
 import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { Key } from "../../core/model/keys/key.ts";
-import type { Partitioner } from "../../core/model/ring/slot.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { parseListingPosition } from "../../core/storage/key-listing.ts";
-import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
+import type { BulkRowsResponse, ListedRecord } from "../../core/wire/bulk-codec.ts";
 
 /** Marks a key that is damaged on one node and that no other node has listed yet. */
 const UNREADABLE: Uint8Array = EMPTY_BYTES;
@@ -25,13 +25,14 @@ const UNREADABLE: Uint8Array = EMPTY_BYTES;
 export class KeyUnion {
   /** Whether every slice has said that the bucket has strict quorums. */
   isStrict = true;
-  readonly #partitioner: Partitioner;
+  readonly #layout: Layout;
   readonly #metadataByKey: Map<Key, Uint8Array> = new Map();
-  readonly #values: Map<Key, Uint8Array> = new Map();
+  /** The first value that was listed for each key, and how many nodes have listed its record. */
+  readonly #values: Map<Key, { readonly first: ListedRecord; count: number }> = new Map();
   #end: string;
 
-  constructor(partitioner: Partitioner, end: string) {
-    this.#partitioner = partitioner;
+  constructor(layout: Layout, end: string) {
+    this.#layout = layout;
     this.#end = end;
   }
 
@@ -51,12 +52,19 @@ export class KeyUnion {
     damaged,
   }: Pick<BulkRowsResponse, "isStrict" | "records" | "damaged">): void {
     this.isStrict &&= isStrict;
-    for (const { key, record, value } of records) {
-      this.#join(key, record);
-      if (value !== undefined) this.#values.set(key, value);
-    }
+    for (const { key, record } of records) this.#join(key, record);
     for (const key of damaged) {
       if (!this.#metadataByKey.has(key)) this.#metadataByKey.set(key, UNREADABLE);
+    }
+  }
+
+  /** Counts the values of a slice that was passed to `add`. A node must list a key only once. */
+  addValues(records: readonly ListedRecord[]): void {
+    for (const listed of records) {
+      if (listed.value === undefined) continue;
+      const known = this.#values.get(listed.key);
+      if (known === undefined) this.#values.set(listed.key, { first: listed, count: 1 });
+      else if (bytesEqual(known.first.record, listed.record)) known.count++;
     }
   }
 
@@ -65,7 +73,7 @@ export class KeyUnion {
     const end = parseListingPosition(this.#end);
     const present: { readonly key: Key; readonly partition: number }[] = [];
     for (const [key, metadata] of this.#metadataByKey) {
-      const partition = this.#partitioner.of(key);
+      const partition = this.#layout.partitioner.of(key);
       const isListed = partition === end.partition ? key < end.bound : partition < end.partition;
       if (isListed && hasValue(metadata)) present.push({ key, partition });
     }
@@ -76,12 +84,14 @@ export class KeyUnion {
 
   /** See `ListedRecord.value`. */
   listedValueOf(key: Key): Uint8Array | undefined {
-    return this.#values.get(key);
+    const listed = this.#values.get(key);
+    // Rule L50: An owner that differs or is missing may be the only one that has the last write.
+    return listed?.count === this.#layout.ownersOf(key).length ? listed.first.value : undefined;
   }
 
   /** Returns the type of a key that `present` returned, or undefined if it is unreadable. */
   typeOf(key: Key): KeyType | undefined {
-    if (this.#values.has(key)) return "value";
+    if (this.listedValueOf(key) !== undefined) return "value";
     const record = decodeRecord(this.#metadataByKey.get(key)!);
     if (record === undefined) return undefined;
     // Metadata has no expiry times. The nodes have already replaced expired records.

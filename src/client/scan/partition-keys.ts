@@ -9,6 +9,7 @@ import {
   parseListingPosition,
 } from "../../core/storage/key-listing.ts";
 import type { RetryOptions } from "../request/call-retries.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "../request/clock.ts";
 import { KeyUnion } from "./key-union.ts";
 import { type ReadFailure, readReplica } from "./read-replica.ts";
 import {
@@ -32,10 +33,12 @@ export interface KeyListing extends KeySelection, RetryOptions {
 
 export class PartitionKeys {
   readonly #rows: RowBackend;
+  readonly #clock: ClientClock;
   readonly #walker: ReplicaWalker;
 
   constructor(rows: RowBackend) {
     this.#rows = rows;
+    this.#clock = rows.clock ?? SYSTEM_CLOCK;
     this.#walker = new ReplicaWalker(rows);
   }
 
@@ -54,8 +57,8 @@ export class PartitionKeys {
       timeoutMs,
       sources: "replicas-and-hints",
       begin: (layout) => {
-        startedAt = performance.now();
-        return new KeyUnion(layout.partitioner, listingPosition(partitions.at(-1)! + 1));
+        startedAt = this.#clock.now();
+        return new KeyUnion(layout, listingPosition(partitions.at(-1)! + 1));
       },
       read: (union, source) => this.#read(listing, union, source, startedAt),
       isStrict: (union) => union.isStrict && listing.isSloppy !== true,
@@ -83,10 +86,11 @@ export class PartitionKeys {
       isLeft,
       onSlice: (slice) => union.add(slice),
       stopsAfter: ({ records, damaged, next, msSinceSkip = NO_SKIP_MS }) => {
-        if (mayHaveSkipped(msSinceSkip, performance.now() - startedAt)) {
+        if (mayHaveSkipped(msSinceSkip, this.#clock.now() - startedAt)) {
           skip = { problem: `${node} has just skipped entries of a commit log`, isOutdated: false };
           return true;
         }
+        union.addValues(records);
         if (next.length === 0) return true;
         from = bytesToBinary(next);
         limit -= records.length + damaged.length;

@@ -104,6 +104,14 @@ export interface CommitLogsDeps extends LogHost {
   readonly onLogged: (partition: number, key: Key) => void;
 }
 
+export interface UnmergedEntry {
+  readonly partition: number;
+  readonly sequence: number;
+  readonly rows: readonly RowDelta[];
+  /** With a majority, the entry reaches the rows or is replaced before this time. */
+  readonly dueAt: Instant;
+}
+
 interface OpenEnvelope {
   readonly to: NodeId;
   /** The GC epoch in which the messages were produced. */
@@ -352,16 +360,20 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     return this.#intents.watch(this.#unsettled, isWanted);
   }
 
-  /**
-   * Returns the sequence of an entry that may be acknowledged, but is not in this node's rows yet.
-   * A scan of the rows should wait until the result changes. Returns 0 if there is no such entry,
-   * or if no majority has been available to complete it.
-   */
-  unmergedSequence(now: Instant, partition: number): number {
-    if (!this.#unsettled.has(partition)) return 0;
+  /** Returns the last entry if it may be acknowledged, but is not in this node's rows yet. */
+  unmergedEntry(partition: number): UnmergedEntry | undefined {
+    if (!this.#unsettled.has(partition)) return undefined;
     const { tail, isMerged, acceptedAt } = this.#env.store.log(partition);
-    if (tail === undefined || isMerged || tail.entry.rows.length === 0) return 0;
-    return now >= acceptedAt + MERGE_WAIT_MS_MAX + handlingMs(tail) ? 0 : tail.sequence;
+    if (tail === undefined || isMerged || tail.entry.rows.length === 0) return undefined;
+    const dueAt = acceptedAt + MERGE_WAIT_MS_MAX + handlingMs(tail);
+    return { partition, sequence: tail.sequence, rows: tail.entry.rows, dueAt };
+  }
+
+  /** Whether the rows are sure to have each entry of this node's votes, apart from the last one. */
+  hasVotedRows(partition: number): boolean {
+    // While a partition moves, its new owners may already choose entries without this node.
+    const { owners, all } = this.#env.layout().holders(partition);
+    return all.length === owners.length && this.#canVote(partition);
   }
 
   /** Whether this node leads the log, and reads from a quorum because its rows differ. */

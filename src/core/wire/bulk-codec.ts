@@ -69,7 +69,7 @@ export interface KeyRecord {
 }
 
 export interface ListedRecord extends KeyRecord {
-  /** A small value of which the node has the only copy, as a get would have returned it. */
+  /** A small value. It replaces a get only if every owner lists it with the same record. */
   readonly value?: Uint8Array | undefined;
 }
 
@@ -162,6 +162,7 @@ const BULK_REJECTIONS = [
   "refilling",
   "damaged",
   "unfinished-transaction",
+  "unmerged-entry",
 ] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 

@@ -2,7 +2,7 @@
  * Serves backups, restores, scans, journals and pub/sub messages on a node.
  *
  *     rows-request ─▶ queue, if it opens a stream ─▶ backup-streams.ts ─▶ blocks-response
- *     keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
+ *     keys-request ─▶ queue ─▶ listed-page.ts ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     journal-request ─▶ journal-service.ts
@@ -14,8 +14,9 @@
  * log, so a read starts only once the log's last entry has reached the rows. A direct commit is in
  * the rows before it is durable, so a response that may show one waits for the disk.
  *
- * A listing also waits for the transactions across partitions that write its bucket, and is refused
- * if one does not finish. A backup does not wait for them, because a restore applies their intents.
+ * A listing also waits for the transactions across partitions that write its bucket. It is refused
+ * if one of its waits does not end. A backup does not wait for transactions, because a restore
+ * applies their intents.
  *
  * Only a Dynamo bucket accepts records to merge, because a linearizable one is written through its
  * log. A record enters the node as a peer's write, from a sender id that no node can have. The
@@ -29,27 +30,19 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { MERGE_WAIT_MS_MAX } from "../../core/commit-log/commit-logs.ts";
-import type { HeldRows } from "../../core/commit-log/logged-intents.ts";
-import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
-import { onlyValueOf } from "../../core/model/causality/simple-overwrite.ts";
+import type { UnmergedEntry } from "../../core/commit-log/commit-logs.ts";
 import { OLDEST_STAMP } from "../../core/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
-import { type Catalogue, isReserved } from "../../core/model/buckets/catalogue.ts";
-import { bucketOf, type Key } from "../../core/model/keys/key.ts";
+import { isReserved } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import { decodeHintRow } from "../../core/dynamo/handoff/hint-row.ts";
-import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
-import { DAMAGED, SMALL_ROW_BYTES } from "../../core/storage/engine.ts";
-import { parseListingPosition } from "../../core/storage/key-listing.ts";
-import { listRows, selectsBucket } from "../../core/storage/list-rows.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
 import { isSenderMessage, type SenderMessage } from "../../core/stream/messages.ts";
-import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import {
   type BulkKeysRequest,
   type BulkRecordRequest,
@@ -59,13 +52,13 @@ import {
   type BulkRejectionReason,
   type BulkMergeRequest,
   type BulkMergeResult,
-  type ListedRecord,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 import { PubSubBuffer } from "./pubsub-buffer.ts";
-import { awaitFinishes, HOLD_WAIT_MS } from "./held-rows.ts";
+import { awaitFinishes } from "./held-rows.ts";
+import { awaitsMerge, ListedPage, refusalOf } from "./listed-page.ts";
 import { JournalService } from "./journal-service.ts";
 import { BackupStreams } from "./backup-streams.ts";
 
@@ -87,6 +80,8 @@ export interface BulkRequester {
 const MIB = 1024 * 1024;
 /** Queued requests are served in the same tick until they have used this much time. */
 const TICK_BUDGET_MS = 0.5;
+/** The length of one turn of a listing. */
+const KEYS_MS_MAX = 1;
 const LOG_POLL_MS = 5;
 const SYNC_POLL_MS = 1;
 const QUEUE_LENGTH_MAX = 256;
@@ -102,15 +97,20 @@ const RESPONSE_OVERHEAD_BYTES = 1024;
 /** Injected writes never expire. */
 const NO_DEADLINE_MS: number = Number.MAX_SAFE_INTEGER;
 
-interface QueuedRequest {
-  readonly request: BulkRowsRequest | BulkKeysRequest | BulkRecordRequest;
+interface QueuedListing {
+  readonly request: BulkKeysRequest;
   readonly requester: BulkRequester;
-  /** The log entry that must reach the rows first. */
-  readonly awaited: AwaitedEntry | undefined;
-  /** Returns the rows of a listing that wait for a hold from before its arrival. */
-  readonly held: () => readonly HeldRows[];
-  readonly arrivedAt: number;
+  readonly page: ListedPage;
 }
+
+interface QueuedRead {
+  readonly request: BulkRowsRequest | BulkRecordRequest;
+  readonly requester: BulkRequester;
+  /** The log entry that should reach the rows first. */
+  readonly awaited: UnmergedEntry | undefined;
+}
+
+type QueuedRequest = QueuedListing | QueuedRead;
 
 type IndexRequest = Extract<BulkRequest, { kind: "index-request" }>;
 
@@ -118,12 +118,6 @@ type ReadResponse = Extract<
   BulkResponse,
   { kind: "rows-response" | "blocks-response" | "index-response" }
 >;
-
-interface AwaitedEntry {
-  readonly partition: number;
-  readonly sequence: number;
-  readonly until: number;
-}
 
 /** A merge request whose records are not all durable yet. */
 interface PendingMerge {
@@ -158,8 +152,7 @@ export class BulkDataService {
     this.#backups = new BackupStreams({
       host,
       receiver: BULK_SENDER_ID,
-      canServe: ({ partition, epoch, isHinted }) =>
-        this.#refusalOf(partition, epoch, isHinted) === undefined,
+      canServe: (request) => refusalOf(host, request.partition, request) === undefined,
     });
     this.pubSubBuffer = new PubSubBuffer(host);
   }
@@ -196,13 +189,12 @@ export class BulkDataService {
     if (!this.#hasCapacityFor(requester) || !this.#queue.tryReserve(requester.tokenName)) {
       return this.#reject(request, requester, "busy");
     }
-    this.#queue.add(requester.tokenName, {
-      request,
-      requester,
-      awaited: this.#entryBefore(request),
-      held: this.#holdsBefore(request),
-      arrivedAt: performance.now(),
-    });
+    this.#queue.add(
+      requester.tokenName,
+      request.kind === "keys-request"
+        ? { request, requester, page: new ListedPage(performance.now(), this.#host, request) }
+        : { request, requester, awaited: this.#entryBefore(request) },
+    );
     this.#schedule();
   }
 
@@ -244,49 +236,28 @@ export class BulkDataService {
     else void awaitFinishes(held).then(read);
   }
 
-  /** A page that continues a partition waits too, because other nodes may have served the last. */
-  #holdsBefore(request: QueuedRequest["request"]): QueuedRequest["held"] {
-    if (request.kind !== "keys-request" || request.isHinted === true) return () => [];
-    return this.#host.subsystems.logs.watchHolds((bucket) => selectsBucket(request.prefix, bucket));
-  }
-
   #hasCapacityFor(requester: BulkRequester): boolean {
     let count = 0;
     for (const queued of this.#queue) if (queued.requester === requester) count++;
     return count < QUEUED_PER_REQUESTER_MAX;
   }
 
-  #entryBefore(request: QueuedRequest["request"]): AwaitedEntry | undefined {
-    const partition = this.#partitionStartedBy(request);
-    if (partition === undefined) return undefined;
-    const now = performance.now();
+  #entryBefore(request: BulkRowsRequest | BulkRecordRequest): UnmergedEntry | undefined {
     const { logs } = this.#host.subsystems;
-    const sequence = logs.unmergedSequence(now, partition);
-    const until = now + MERGE_WAIT_MS_MAX + logs.largeEntryMs(partition);
-    return sequence === 0 ? undefined : { partition, sequence, until };
-  }
-
-  /** Returns the partition whose rows the request starts to read, unless it continues a read. */
-  #partitionStartedBy(request: QueuedRequest["request"]): number | undefined {
-    if (request.kind === "record-request") return this.#host.layout().partitioner.of(request.key);
-    if (request.isHinted === true) return undefined;
-    if (request.kind === "rows-request") return request.partition;
-    const { first, isContinued } = startOf(request);
-    return isContinued ? undefined : first;
+    if (request.kind === "rows-request") {
+      return request.isHinted ? undefined : logs.unmergedEntry(request.partition);
+    }
+    return logs.unmergedEntry(this.#host.layout().partitioner.of(request.key));
   }
 
   /** Returns the oldest request that does not wait for a log. */
   #next(now: number): QueuedRequest | undefined {
     for (const queued of this.#queue) {
-      if (awaitsFinish(now, queued)) continue;
-      if (queued.awaited === undefined) return queued;
-      const { partition, sequence, until } = queued.awaited;
-      if (
-        now >= until ||
-        this.#host.subsystems.logs.unmergedSequence(now, partition) !== sequence
-      ) {
-        return queued;
-      }
+      const isWaiting =
+        "page" in queued
+          ? queued.page.isWaiting(now)
+          : awaitsMerge(this.#host, now, queued.awaited);
+      if (!isWaiting) return queued;
     }
     return undefined;
   }
@@ -310,11 +281,13 @@ export class BulkDataService {
     while (endedAt - startedAt < TICK_BUDGET_MS) {
       const next = this.#next(endedAt);
       if (next === undefined) break;
-      this.#queue.delete(next);
-      const { request, requester } = next;
-      if (request.kind === "record-request") this.#readRecord(request, requester);
-      else if (request.kind === "keys-request") this.#list(request, requester, next.held());
-      else this.#read(request, requester);
+      if ("page" in next) this.#list(next);
+      else {
+        this.#queue.delete(next);
+        const { request, requester } = next;
+        if (request.kind === "record-request") this.#readRecord(request, requester);
+        else this.#read(request, requester);
+      }
       endedAt = performance.now();
     }
     this.#host.subsystems.background
@@ -323,72 +296,19 @@ export class BulkDataService {
     this.#schedule();
   };
 
-  /** Returns the reason why the node cannot serve a partition. */
-  #refusalOf(partition: number, epoch: number, isHinted = false): BulkRejectionReason | undefined {
-    const layout = this.#host.layout();
-    if (partition >= layout.partitionCount) return "not-owner";
-    // Any node may store hints for a partition, even if it is not an owner.
-    if (!isHinted && !layout.isOwner(this.#host.id, partition)) return "not-owner";
-    if (layout.epochOf(partition) > epoch) return "stale-epoch";
-    // The client's layout may have switched a bucket, whose new rows this node would leave out.
-    if (epoch > layout.epoch && hasFencedMove(layout.catalogue)) return "stale-epoch";
-    return !isHinted && this.#host.subsystems.layouts.isRefilling(partition)
-      ? "refilling"
-      : undefined;
-  }
-
-  /** The page ends before a partition that must be refused or awaited, unless it is the first. */
-  #list(request: BulkKeysRequest, requester: BulkRequester, held: readonly HeldRows[]): void {
-    const { id, epoch, isHinted, position } = request;
-    const { rows, subsystems } = this.#host;
-    const { first } = startOf(request);
-    const refusal = first === undefined ? undefined : this.#refusalOf(first, epoch, isHinted);
-    if (refusal !== undefined) return this.#reject(request, requester, refusal);
-    const bucket = bucketOf(request.prefix);
-    const isFenced = !isHinted && this.#host.layout().catalogue.isFenced(bucket);
-    if (rows === undefined || isFenced) return this.#reject(request, requester, "busy");
-    const [now, wallMs] = [performance.now(), this.#host.wallMs()];
-    // Rule X11: The rows may lack a transaction that has been acknowledged.
-    const isHeld = (partition: number): boolean =>
-      held.some((each) => each.partition === partition);
-    if (first !== undefined && !isHinted && isHeld(first)) {
-      return this.#reject(request, requester, "unfinished-transaction");
-    }
-    const open = (partition: number): number | undefined => {
-      if (this.#refusalOf(partition, epoch, isHinted) !== undefined) return undefined;
-      if (isHinted) return HINT_PARTITIONS + partition;
-      const isMerged =
-        partition === first || subsystems.logs.unmergedSequence(now, partition) === 0;
-      return isMerged && !isHeld(partition) ? partition : undefined;
-    };
-    const { partitioner } = this.#host.layout();
-    const isMisplaced = partitioner.isMisplaced.bind(partitioner);
-    const source = { rows, open, isMisplaced, isTimeUp: timeLimit(KEYS_MS_MAX) };
-    const listed = listRows(source, request, bytesToBinary(position));
-    if (rows.hasRangeFailed === true) return this.#reject(request, requester, "damaged");
-    const records: ListedRecord[] = [];
-    const damaged: Key[] = [];
-    for (const { key, row } of listed.rows) {
-      if (row === DAMAGED) {
-        damaged.push(key);
-        continue;
-      }
-      const record = isHinted ? decodeHintRow(row)?.record : recordBytesOf(row);
-      if (record === undefined) continue;
-      const isWanted = request.withValues && !isHinted && row.length < SMALL_ROW_BYTES;
-      const only = isWanted && this.#host.isSoleReplica(key) && onlyValueOf(record, wallMs);
-      const metadata = recordMetadataAt(record, wallMs);
-      records.push(only ? { key, record: metadata, value: only.value } : { key, record: metadata });
-    }
-    const next = binaryToBytes(listed.next);
-    const isStrict = !this.#host.layout().catalogue.rules(bucket).isSloppy;
-    const msSinceSkip = isHinted ? undefined : subsystems.logs.msSinceSkip(now);
-    const page = { id, isStrict, msSinceSkip, next, damaged, records };
-    this.#respondToRead(request, requester, bucket, { kind: "rows-response", ...page });
+  /** The request keeps its place in the queue until its page is complete. */
+  #list(queued: QueuedListing): void {
+    const { request, requester, page } = queued;
+    const now = performance.now();
+    const result = page.read(now, () => performance.now() >= now + KEYS_MS_MAX);
+    if (result === undefined) return;
+    this.#queue.delete(queued);
+    if (typeof result === "string") this.#reject(request, requester, result);
+    else this.#respondToRead(request, requester, bucketOf(request.prefix), result);
   }
 
   #read(request: BulkRowsRequest, requester: BulkRequester): void {
-    const { id, epoch, partition, message } = request;
+    const { id, partition, message } = request;
     const respond = (messages: readonly SenderMessage[]): void => {
       const response = { kind: "blocks-response", id, messages } as const;
       this.#respondOnceJournaled(
@@ -400,7 +320,7 @@ export class BulkDataService {
     };
     if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
     if (message.kind !== "stream-open") return this.#backups.receive(message, respond);
-    const refusal = this.#refusalOf(partition, epoch, request.isHinted);
+    const refusal = refusalOf(this.#host, partition, request);
     if (refusal !== undefined) return this.#reject(request, requester, refusal);
     if (!this.#backups.open(request, message, respond)) this.#reject(request, requester, "busy");
   }
@@ -523,11 +443,6 @@ export class BulkDataService {
   }
 }
 
-function awaitsFinish(now: number, { request, held, arrivedAt }: QueuedRequest): boolean {
-  if (request.kind !== "keys-request" || now >= arrivedAt + HOLD_WAIT_MS) return false;
-  return held().some(({ partition }) => partition === startOf(request).first);
-}
-
 function bytesOf(response: ReadResponse): number {
   switch (response.kind) {
     case "rows-response":
@@ -548,26 +463,8 @@ function bytesOf(response: ReadResponse): number {
   }
 }
 
-function hasFencedMove({ moves }: Catalogue): boolean {
-  return [...moves.values()].some(({ stage }) => stage === "fenced");
-}
-
 /** An outdated GC epoch is reported like an outdated layout epoch, so that the client retries. */
 function toMergeResult(reason: RejectReason): BulkMergeResult {
   assert(reason !== "refilling", "a refilling replica rejected a write");
   return reason === "late" ? "stale-epoch" : reason;
-}
-
-const KEYS_MS_MAX = 1;
-
-function timeLimit(msMax: number): () => boolean {
-  const endsAt = performance.now() + msMax;
-  return () => performance.now() >= endsAt;
-}
-
-/** Returns the first partition that a listing reads, and whether it has read a part of it. */
-function startOf(request: BulkKeysRequest): { first: number | undefined; isContinued: boolean } {
-  const { partition, bound } = parseListingPosition(bytesToBinary(request.position));
-  const first = request.partitions.find((each) => each >= partition);
-  return { first, isContinued: first === partition && bound !== "" };
 }

@@ -2,15 +2,16 @@
  * Serves the readers of a node's journals.
  *
  *     journal-request            a slice of the journal, at once
- *     journal-request, waiting   no entries, once a matching one exists or a second has passed
+ *     journal-request, waiting   once a matching entry exists or a second has passed
  *
- * The response to a waiting request has `hasMore` if there is such an entry, or a hole.
+ * The response to a waiting request has `hasMore` if there is such an entry, or a hole. It has
+ * the first entries only if they fit into `bytesMax`, and it never advances the reader's position.
  *
  * The number of waiting requests is limited. At the limit, the client with the most loses one, so
  * that it cannot lock out the others.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { JournalResult } from "../../core/journal/reads.ts";
+import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
 import type { JournalRequest, JournalResponse } from "../../core/wire/journal-codec.ts";
 import { FairLimit, type PermitOwner } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
@@ -30,6 +31,16 @@ const WAITING_MAX = 4_096;
 const WAIT_MS = { max: 900, check: 100 };
 /** Waiting requests may take this share of the time, because each of them scans the new entries. */
 const SCAN_SHARE = 0.1;
+
+export function endOfWait(
+  { after, bytesMax }: JournalQuery,
+  result: JournalResult,
+  hasMore: boolean,
+): JournalResult {
+  const entries =
+    result.entries.length <= Math.min(bytesMax, SLICE_BYTES_MAX) ? result.entries : EMPTY_BYTES;
+  return { ...result, from: after, upTo: after, entries, hasMore };
+}
 
 export class JournalService {
   readonly #host: Host;
@@ -93,8 +104,7 @@ export class JournalService {
       waiting.after = result.upTo;
       return false;
     }
-    const nothing = { from: request.after, upTo: request.after, entries: EMPTY_BYTES, hasMore };
-    respond(result && this.#response(request, { ...result, ...nothing }));
+    respond(result && this.#response(request, endOfWait(request, result, hasMore)));
     return true;
   }
 

@@ -26,7 +26,7 @@ export interface SubsystemQueries extends Pick<Subsystems, "background"> {
   readonly membership: Pick<Subsystems["membership"], "view">;
   readonly logs: Pick<
     Subsystems["logs"],
-    "unmergedSequence" | "largeEntryMs" | "watchHolds" | "msSinceSkip" | "heldScopes"
+    "unmergedEntry" | "hasVotedRows" | "watchHolds" | "msSinceSkip" | "heldScopes"
   > & {
     readonly recovery: Pick<Subsystems["logs"]["recovery"], "hasAllVotes">;
   };

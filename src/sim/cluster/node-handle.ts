@@ -89,6 +89,11 @@ export class NodeHandle {
     return this.#deps.host.readIndex(query);
   }
 
+  /** Reads the node and its rows at once. The node must be running. */
+  get inspect(): SimulatedHost["inspect"] {
+    return (read) => this.#deps.host.inspect(read);
+  }
+
   /** The status of tombstone GC, or undefined if the node is not running. */
   get tombstoneGc(): TombstoneGcReport | undefined {
     return this.#deps.host.tombstoneGc;

@@ -446,6 +446,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return result;
   }
 
+  /** Lets a service read the running node, as `Host` does on a server. `now` is the node's time. */
+  inspect<Result>(read: (node: Node, rows: SimulatedStorage, now: Instant) => Result): Result {
+    return read(this.#node!, this.storage, this.#scheduler.now + this.#originMs);
+  }
+
   boot(boot: BootMode): void {
     this.storage.open(boot);
   }

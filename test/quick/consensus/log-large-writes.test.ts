@@ -118,7 +118,7 @@ test("commit logs: a large entry postpones the takeover of its log, and the end 
   assert.equal(prepares.held.length, 0);
   cluster.runFor(MERGE_WAIT_MS_MAX - 1_000);
   assert.ok(prepares.held.length > 0);
-  assert.notEqual(b.logs.unmergedSequence(cluster.now, PARTITION), 0);
+  assert.ok(b.logs.unmergedEntry(PARTITION)!.dueAt > cluster.now);
 });
 
 test("commit logs: a new feed starts after an entry that its leader is merging", () => {

@@ -295,7 +295,7 @@ test("log move: a node keeps its log while it holds the partition, and has no vo
   assert.deepEqual([c.log.promised, c.log.tail], [NO_BALLOT, undefined]);
   assert.ok(!c.logs.holdsBucket(BUCKET));
   assert.deepEqual(c.logs.unmergedRows(BUCKET), []);
-  assert.equal(c.logs.unmergedSequence(cluster.now, PARTITION), 0);
+  assert.equal(c.logs.unmergedEntry(PARTITION), undefined);
   cluster.runFor(1_000);
   assert.equal(c.nextDeadline, Infinity);
 });

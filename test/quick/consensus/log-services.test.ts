@@ -20,16 +20,16 @@ function unmergedAt({ logs }: SteppedNode, bucket = BUCKET): readonly string[] {
 test("commit logs: a scan learns of an acknowledged entry that is not in the rows", () => {
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;
-  const sequenceAt = ({ logs }: SteppedNode) => logs.unmergedSequence(cluster.now, PARTITION);
+  const sequenceAt = ({ logs }: SteppedNode) => logs.unmergedEntry(PARTITION)?.sequence;
   cluster.runFor(MERGE_WAIT_MS_MAX);
   for (const name of ["x", "y"]) a.write(name);
   assert.deepEqual([unmergedAt(a), unmergedAt(b), unmergedAt(b, "other")], [[], ["y"], []]);
-  assert.deepEqual([a, b].map(sequenceAt), [0, b.log.tail!.sequence]);
+  assert.deepEqual([a, b].map(sequenceAt), [undefined, b.log.tail!.sequence]);
   cluster.runFor(100);
-  assert.deepEqual([unmergedAt(b), sequenceAt(b)], [[], 0]);
+  assert.deepEqual([unmergedAt(b), sequenceAt(b)], [[], undefined]);
 });
 
-test("commit logs: a scan waits for an entry that was found at the start, but not forever", () => {
+test("commit logs: an entry that was found at the start is due later, and then stays unmerged", () => {
   const cluster = new SteppedLogs();
   const [a, b, c] = cluster.nodes;
   a.write("x");
@@ -37,10 +37,10 @@ test("commit logs: a scan waits for an entry that was found at the start, but no
   cluster.runFor(MERGE_WAIT_MS_MAX);
   b.restart();
   const { promised, tail } = b.log;
-  cluster.runFor(MERGE_WAIT_MS_MAX - 1);
-  assert.equal(b.logs.unmergedSequence(cluster.now, PARTITION), tail!.sequence);
-  cluster.runFor(1 + Math.ceil(handlingMs(tail!)));
-  assert.equal(b.logs.unmergedSequence(cluster.now, PARTITION), 0);
+  const dueAt = cluster.now + MERGE_WAIT_MS_MAX + handlingMs(tail!);
+  cluster.runFor(2 * MERGE_WAIT_MS_MAX);
+  const entry = b.logs.unmergedEntry(PARTITION);
+  assert.deepEqual([entry?.sequence, entry?.dueAt], [tail!.sequence, dueAt]);
   assert.deepEqual(b.log.promised, promised, "it takes no ballot without a quorum");
 });
 

@@ -1,14 +1,20 @@
 /**
- * Serves the index and journal requests of simulated nodes, as `BulkDataService` and
- * `JournalService` do on a server.
+ * Serves the listings, index requests and journal requests of simulated nodes, as
+ * `BulkDataService` and `JournalService` do on a server.
  */
 import { assert } from "#src/core/base/assert.ts";
-import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
-import type { BulkRequestBody, BulkResponse } from "#src/core/wire/bulk-codec.ts";
+import type {
+  BulkRejectionReason,
+  BulkRequestBody,
+  BulkResponse,
+} from "#src/core/wire/bulk-codec.ts";
+import { endOfWait } from "#src/server/admin/journal-service.ts";
+import { ListedPage, type ListingHost } from "#src/server/admin/listed-page.ts";
 import type { NodeHandle } from "#src/sim/cluster/node-handle.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
+type KeysRequest = Extract<BulkRequestBody, { kind: "keys-request" }>;
 type JournalRequest = Extract<BulkRequestBody, { kind: "journal-request" }>;
 
 interface Waiting {
@@ -19,7 +25,9 @@ interface Waiting {
   after: number;
 }
 
-const WAIT_MS = { max: 900, check: 100, afterWrite: 1 };
+const WAIT_MS = { max: 900, check: 100, afterWrite: 1, forLog: 5 };
+
+const TURN_SLICES = 3;
 
 export class BulkService {
   readonly #sim: Simulation;
@@ -46,16 +54,46 @@ export class BulkService {
 
   /** The node must be running. */
   handle(node: NodeHandle, request: BulkRequestBody, respond: Waiting["respond"]): void {
-    if (node.awaitsLayout || node.awaitsTime) return respond(busy(node));
+    if (node.awaitsLayout || node.awaitsTime) return respond(rejected(node, "busy"));
     if (request.kind === "index-request") {
       const result = node.readIndex(request)!;
       const wallMs = Math.floor(node.clockMs);
       return respond({ kind: "index-response", id: 0, wallMs, ...result });
     }
-    assert(request.kind === "journal-request", "a queue has sent a {}", request.kind);
+    if (request.kind === "keys-request") return this.#list(node, request, respond);
+    assert(request.kind === "journal-request", "a store has sent a {}", request.kind);
     if (!request.waits) return respond({ ...headerOf(node), ...node.readJournal(request)! });
     const waiting = { request, respond, until: this.#sim.now + WAIT_MS.max, after: request.after };
     if (!this.#tryRespond(node, waiting)) this.#waiting.get(node.id)!.add(waiting);
+  }
+
+  /** Each turn of a page is as short as on a slow machine, but takes no time. */
+  #list(handle: NodeHandle, request: KeysRequest, respond: Waiting["respond"]): void {
+    const page = handle.inspect((node, rows, now) => {
+      const host: ListingHost = {
+        id: handle.id,
+        layout: () => node.layout,
+        rows,
+        subsystems: node.subsystems,
+        wallMs: () => handle.clockMs,
+        isSoleReplica: () => false,
+      };
+      return { node, listed: new ListedPage(now, host, { ...request, id: 0 }) };
+    });
+    const serve = (): void => {
+      if (!handle.isUp) return;
+      handle.inspect((node, _, now) => {
+        if (node !== page.node) return;
+        if (handle.isPaused || page.listed.isWaiting(now)) {
+          return this.#sim.after(WAIT_MS.forLog, serve);
+        }
+        let slices = 0;
+        const result = page.listed.read(now, () => ++slices > TURN_SLICES);
+        if (result === undefined) return serve();
+        respond(typeof result === "string" ? rejected(handle, result) : result);
+      });
+    };
+    serve();
   }
 
   #check(id: NodeId): void {
@@ -73,8 +111,7 @@ export class BulkService {
       waiting.after = result.upTo;
       return false;
     }
-    const nothing = { from: request.after, upTo: request.after, entries: EMPTY_BYTES, hasMore };
-    waiting.respond({ ...headerOf(node), ...result, ...nothing });
+    waiting.respond({ ...headerOf(node), ...endOfWait(request, result, hasMore) });
     return true;
   }
 }
@@ -83,6 +120,6 @@ function headerOf({ layoutEpoch }: NodeHandle) {
   return { kind: "journal-response", id: 0, epoch: layoutEpoch, grantedPrefix: "" } as const;
 }
 
-function busy({ layoutEpoch }: NodeHandle): BulkResponse {
-  return { kind: "bulk-rejected", id: 0, reason: "busy", epoch: layoutEpoch };
+function rejected({ layoutEpoch }: NodeHandle, reason: BulkRejectionReason): BulkResponse {
+  return { kind: "bulk-rejected", id: 0, reason, epoch: layoutEpoch };
 }
