@@ -38,11 +38,20 @@ export interface KeyRef extends BucketRef {
   readonly key: Key;
 }
 
-type RequestContent = Pick<ClientRequestInit, "operation" | "value" | "body" | "ignoresContext">;
+type RequestContent = Pick<
+  ClientRequestInit,
+  "operation" | "value" | "body" | "ignoresContext" | "isUnconfirmed"
+>;
 
 export function keyRequest(
   key: Key,
-  { operation, value = EMPTY_BYTES, body, ignoresContext = false }: RequestContent,
+  {
+    operation,
+    value = EMPTY_BYTES,
+    body,
+    ignoresContext = false,
+    isUnconfirmed = false,
+  }: RequestContent,
   options: AnyOptions,
 ): ClientRequest {
   return clientRequest({
@@ -51,6 +60,7 @@ export function keyRequest(
     value,
     body,
     ignoresContext,
+    isUnconfirmed,
     context: contextBytes(options.context),
     r: readLevel(options),
     w: writeLevel(options),

@@ -5,8 +5,8 @@
  *       ▲    └─── throws ───▶ validate ── checks hold ──▶ its error
  *       └────────── conflict, once it is the transaction's turn
  *
- * Reads are not a snapshot, so a callback can see a state that never existed, and throw because of
- * it. Its error is therefore passed on only if its reads are still current.
+ * Reads are not a snapshot, and gets can be stale. A callback can thus see a state that never
+ * existed, and throw because of it. Its error is passed on only if its reads are still current.
  */
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import { checkOptions, invalidOption, type ReadWriteOptions } from "../request/call-options.ts";
@@ -26,7 +26,7 @@ export interface TransactionJob<Result> {
   readonly options: ReadWriteOptions;
   readonly budget: TimeBudget;
   readonly queue: KeyQueue;
-  /** Set for an update. Its one read is consistent by itself, so only a write needs a check. */
+  /** Set for an update. Without a write, its one read needs only a confirmation, and no check. */
   readonly onlyKey?: Key;
   readonly run: (attempt: TransactionAttempt) => Result | PromiseLike<Result>;
 }
@@ -95,17 +95,35 @@ async function runAttempt<Result>(
   const turn = retries.afterRun(clock.now() - startedAt);
   const { batch } = attempt;
   const onlyChecks = { checks: batch.checks, items: [] };
+  const commits = "result" in ended && attempt.hasWrites;
   let conflict: Conflict | undefined;
-  if ("result" in ended && attempt.hasWrites) {
-    conflict = await turns.send(attempt, batch, turn);
-  } else if (isValidated) conflict = await turns.send(attempt, onlyChecks, turn);
-  else if (turn.isRerun && failure === undefined) {
+  if (commits || isValidated) {
+    conflict = await turns
+      .send(attempt, commits ? batch : onlyChecks, turn)
+      .catch(async (error: unknown) => {
+        // Rule L48: A batch can be refused before its checks run, such as for the size of a value.
+        const current = isRefusal(error) ? await attempt.confirmReads() : undefined;
+        if (current === undefined) throw error;
+        return current;
+      });
+  } else if (!turn.isRerun) {
+    const isUnserved =
+      "error" in ended && ended.error === failure?.error && !isRefusal(ended.error);
+    // Rule L48: No batch checks this result or error, which may come from a stale read.
+    if (!isUnserved) conflict = await attempt.confirmReads();
+  } else if (failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
     await turns.send(attempt, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
-  } else if (turn.isRerun) await turns.endClaims();
+  } else await turns.endClaims();
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;
   return ended;
+}
+
+/** Whether a request has failed without any effect, and because of what it has asked for. */
+function isRefusal(error: unknown): boolean {
+  if (!GrammeError.is(error) || error.retryable) return false;
+  return !["OUTCOME_UNKNOWN", "ABORTED", "TIMED_OUT", "CLOSED"].includes(error.code);
 }
 
 /** Whether an inconsistent earlier read can have caused this failure of a read or a write. */

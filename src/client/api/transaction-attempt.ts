@@ -6,6 +6,8 @@
  *     a collection   a batch with a preview, which applies the attempt's writes of the key first
  *     an index       one check for each page
  *     a range        one check for each page
+ *
+ * The gets of the first run are unconfirmed, so a former leader can answer them with old values.
  */
 import { assert } from "../../core/base/assert.ts";
 import { valuesOf } from "../../core/model/crdt/part.ts";
@@ -13,6 +15,7 @@ import {
   ABSENT_VERSION,
   addVersions,
   formatVersion,
+  isSameVersion,
   type KeyVersion,
 } from "../../core/model/crdt/key-version.ts";
 import { PARTITION_KEY_PATH } from "../../core/model/buckets/index-definition.ts";
@@ -31,6 +34,7 @@ import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
+import { mapConcurrent } from "../request/map-concurrent.ts";
 import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { ValueReads } from "../request/unknown-fields.ts";
@@ -76,6 +80,8 @@ export class TransactionAttempt {
   readonly #budget: TimeBudget;
   readonly #known: Conflict | undefined;
   readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
+  /** The versions that unconfirmed gets have returned. */
+  readonly #unconfirmed: Map<Key, KeyVersion> = new Map();
   /** A key that was read in two versions has two checks, of which one must fail. */
   readonly #checks: Map<string, AtomicCheck> = new Map();
   readonly #valueChecks: AtomicCheck[] = [];
@@ -295,6 +301,18 @@ export class TransactionAttempt {
     return this.#failure;
   }
 
+  /** Repeats the unconfirmed gets with a confirmation. Returns undefined if no result differs. */
+  async confirmReads(): Promise<Conflict | undefined> {
+    const current = new Map<Key, KeyRead>();
+    const areSame = await mapConcurrent([...this.#unconfirmed], async ([key, version]) => {
+      const options = this.#budget.withRemaining(this.#options);
+      const read = await this.#get(key, options).catch(ignoreCollection);
+      if (read !== undefined) current.set(key, read);
+      return read !== undefined && isSameVersion(read.version, version);
+    });
+    return areSame.includes(false) ? current : undefined;
+  }
+
   /** The checks of everything that the attempt has read, and its writes. */
   get batch(): AtomicBatch {
     const items = [...this.#writes.values()].flatMap((writes) => writes.items);
@@ -314,7 +332,10 @@ export class TransactionAttempt {
     let read = this.#reads.get(key);
     if (read !== undefined) return read;
     read = this.#request({}, async (options) => {
-      const current = this.#known?.get(key) ?? (await this.#get(key, options));
+      let current =
+        this.#known?.get(key) ?? (await this.#get(key, options, this.#skipsConfirmations));
+      // Rule L48: No check covers a get that the callback has not awaited.
+      if (this.#hasEnded && this.#unconfirmed.delete(key)) current = await this.#get(key, options);
       const check = { key, version: current.version };
       if (current.values.length > 0) this.#valueChecks.push(check);
       this.addCheck(check);
@@ -324,17 +345,22 @@ export class TransactionAttempt {
     return read;
   }
 
-  async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
+  /** Stale reads may cost one retry, if there is one. A sole replica needs no confirmation. */
+  get #skipsConfirmations(): boolean {
+    const isFirstOfSeveral = this.#known === undefined && this.#options.retries !== 0;
+    return isFirstOfSeveral && this.bucket.scope.backend.layout?.()?.ownersEach !== 1;
+  }
+
+  async #get(key: Key, options: ReadWriteOptions, isUnconfirmed = false): Promise<KeyRead> {
     // A run could contain a write of this store that waits for the turn of this very transaction.
     const ref = { ...this.refOf(key), key, goesAlone: this.#known !== undefined };
     const found = readLocally(ref, options);
     if (found) return { values: [found.value], version: found.version };
-    const done = await sendRequest(ref, { operation: "get" }, options, (outcome) => outcome);
-    if (done.kind !== "found") {
-      return { values: [], version: ABSENT_VERSION };
-    }
-    const values = done.siblings.map(({ value }) => value);
-    return { values, version: done.version ?? ABSENT_VERSION };
+    const get = { operation: "get", isUnconfirmed } as const;
+    const done = await sendRequest(ref, get, options, (outcome) => outcome);
+    const { siblings = [], version = ABSENT_VERSION } = done.kind === "found" ? done : {};
+    if (isUnconfirmed) this.#unconfirmed.set(key, version);
+    return { values: siblings.map(({ value }) => value), version };
   }
 
   async #request<T>(own: GetOptions, send: (options: ReadWriteOptions) => Promise<T>): Promise<T> {

@@ -115,6 +115,7 @@ export class TransactionTurns {
   /**
    * Checks values in all scopes at once, without holds. The version of a value never returns, so
    * each one was current from its read until its check, and all of them were when the checks began.
+   * That holds for the get of a former leader too, because its value had been chosen (rule L47).
    */
   async #checkApart(
     attempt: TransactionAttempt,

@@ -557,7 +557,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       };
       const isRead = request.operation === "get" || request.operation === "query";
       const isOneKey = isRead && request.later.length === 0;
-      if (!term.isSoleVoter) term.confirm(this.#deadlineAt, onConfirmed);
+      if (!term.isSoleVoter) {
+        if (!needsConfirmation(request, outcome)) return onConfirmed(now);
+        term.confirm(this.#deadlineAt, onConfirmed);
+      }
       // Rule L38: No other node can lead, but a crash could undo a direct commit that the plan saw.
       else if (
         !this.env.logs.direct.awaitDurable(isOneKey ? request.key : undefined, onConfirmed)
@@ -705,6 +708,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.#freeEntries?.();
     this.#staged = this.#freeEntries = undefined;
   }
+}
+
+function needsConfirmation({ isUnconfirmed }: ClientRequest, outcome: Outcome): boolean {
+  const hasVersion = ({ kind }: Outcome): boolean => kind === "found" || kind === "not-found";
+  // Rule L47: A caller can check only a version, so a failure such as WRONG_TYPE must not be stale.
+  return !isUnconfirmed || !hasVersion(outcome) || !laterOutcomesOf(outcome).every(hasVersion);
 }
 
 function onlyReads({ operation, body }: ClientRequest): boolean {

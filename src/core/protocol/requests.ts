@@ -81,6 +81,11 @@ export interface RequestOf<Operation, Body> {
    * A transaction has it if its caller may write `key`, and then starts in the queue of that key.
    */
   readonly isOrdered: boolean;
+  /**
+   * The leader may answer this get without a confirmation, so the result can be stale. Only a
+   * caller that checks the version afterward may set it, and no option of the API does.
+   */
+  readonly isUnconfirmed: boolean;
   /** The kind that a new handle expects of its bucket. A node refuses the request otherwise. */
   readonly statedKind: BucketKind | undefined;
   /** Set for a write that its caller resends after a lost response. It acts at most once. */
@@ -168,6 +173,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     traceparent: init.traceparent ?? "",
     ignoresContext: init.ignoresContext ?? false,
     isOrdered: init.isOrdered ?? false,
+    isUnconfirmed: init.isUnconfirmed ?? false,
     statedKind: init.statedKind,
     call: init.call,
     later: init.later ?? NO_COMMANDS,
@@ -188,7 +194,7 @@ export function operationOf({ command }: CommandCall): "query" | "mutate" {
 export function withEnvelope(
   request: ClientRequest,
   envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded"> &
-    Partial<Pick<ClientRequest, "declined" | "call" | "later">>,
+    Partial<Pick<ClientRequest, "declined" | "isUnconfirmed" | "call" | "later">>,
 ): ClientRequest {
   return {
     id: envelope.id,
@@ -210,6 +216,7 @@ export function withEnvelope(
     traceparent: request.traceparent,
     ignoresContext: request.ignoresContext,
     isOrdered: request.isOrdered,
+    isUnconfirmed: envelope.isUnconfirmed ?? request.isUnconfirmed,
     statedKind: request.statedKind,
     call: envelope.call ?? request.call,
     later: envelope.later ?? request.later,

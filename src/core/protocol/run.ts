@@ -31,7 +31,9 @@ export function mayFollow(first: ClientRequest, command: ClientRequest): boolean
 
 export function runOf(first: ClientRequest, later: readonly ClientRequest[]): ClientRequest {
   const { id, timeoutMs, wallMs, forwarded } = first;
-  return withEnvelope(first, { id, timeoutMs, wallMs, forwarded, later });
+  // Rule L47: The commands share one confirmation, which any of them may need.
+  const isUnconfirmed = first.isUnconfirmed && later.every((command) => command.isUnconfirmed);
+  return withEnvelope(first, { id, timeoutMs, wallMs, forwarded, isUnconfirmed, later });
 }
 
 export function commandBytes(command: ClientRequest): number {

@@ -108,6 +108,7 @@ const request = fc
     value: bytes,
     context: bytes,
     isOrdered: fc.boolean(),
+    isUnconfirmed: fc.boolean(),
     statedKind: fc.constantFrom(undefined, "dynamo" as const, "linearizable" as const),
     r: level,
     w: level,

@@ -9,6 +9,8 @@
  *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
  *     their flags are set
  *
+ *     Bit 4 of the operation is set for an unconfirmed get
+ *
  *     Bits 5 and 6 of the operation hold the stated kind: 0 none · 1 Dynamo · 2 linearizable
  *
  *     If bit 7 of the operation is set, the context is followed by the size (u32) of the later
@@ -89,7 +91,8 @@ export const IGNORES_CONTEXT = 16;
 export const DECLINED = 32;
 export const HAS_CALL = 64;
 export const ORDERED = 128;
-/** These two are bits beside the code of an operation. */
+/** These three are bits beside the code of an operation. */
+export const UNCONFIRMED = 16;
 export const HAS_LATER = 128;
 export const LATER_IGNORES_CONTEXT = 128;
 /** The index of the stated kind is in the two bits above the code of an operation. */
@@ -123,9 +126,9 @@ export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
   const kind = STATED_KINDS.indexOf(request.statedKind) << KIND_SHIFT;
-  writer.u8(
-    OPERATIONS.indexOf(request.operation) | kind | (request.later.length > 0 ? HAS_LATER : 0),
-  );
+  const bits =
+    (request.isUnconfirmed ? UNCONFIRMED : 0) | (request.later.length > 0 ? HAS_LATER : 0);
+  writer.u8(OPERATIONS.indexOf(request.operation) | kind | bits);
   writer.u8(flagsOf(request));
   writeLevel(writer, request.r);
   writeLevel(writer, request.w);

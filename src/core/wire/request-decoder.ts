@@ -42,6 +42,7 @@ import {
   CLAIM,
   ITEM_OPERATION,
   TURN,
+  UNCONFIRMED,
 } from "./request-codec.ts";
 import type { ForwardRequest } from "../protocol/messages.ts";
 
@@ -49,7 +50,7 @@ import type { ForwardRequest } from "../protocol/messages.ts";
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
   const code = reader.u8();
-  const operation = OPERATIONS[code % (1 << KIND_SHIFT)];
+  const operation = OPERATIONS[code % UNCONFIRMED];
   const kind = (code & ~HAS_LATER) >> KIND_SHIFT;
   const flags = reader.u8();
   const r = readLevel(reader);
@@ -95,6 +96,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     traceparent,
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
     isOrdered: (flags & ORDERED) !== 0,
+    isUnconfirmed: (code & UNCONFIRMED) !== 0,
     statedKind: STATED_KINDS[kind],
     call,
     later,

@@ -70,6 +70,8 @@ export interface OperationOptions {
   readonly w?: Level;
   /** Whether the operation uses session consistency. */
   readonly session?: boolean;
+  /** Lets the leader answer a get without a confirmation. The history leaves such a get out. */
+  readonly isUnconfirmed?: boolean;
   /** The TTL of a put, in milliseconds. */
   readonly ttlMs?: number;
   /** The timeout for the whole operation, including retries. */
@@ -156,14 +158,14 @@ export class Clients {
   ): ClientOperation {
     const { value, update } = input;
     const options = withoutLevels(input.options);
-    const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
+    const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0, isUnconfirmed = false } = options;
     const host = this.#hostFor(options.node);
     const key = this.#key(options.bucket ?? "default", input.key);
     const [text, body] = typeof value === "string" ? [value, undefined] : [undefined, value];
     const bytes = text === undefined ? EMPTY_BYTES : utf8Encode(text);
     const entry = this.#entry(client.name, operation, key, { host, value: text, options });
     const { r, w, session, ttlMs } = entry;
-    const fields = { operation, key, context, r, w, session, ttlMs, timeoutMs };
+    const fields = { operation, key, context, r, w, session, ttlMs, timeoutMs, isUnconfirmed };
     const request = clientRequest(
       update === undefined
         ? { ...fields, value: bytes, body }
@@ -173,6 +175,7 @@ export class Clients {
     const started = new ClientOperation(client, entry, first, retries);
     if (request.operation === "range") entry.range = request.body;
     entry.expectedValues = update?.expectedValues;
+    entry.isUnconfirmed = isUnconfirmed;
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, first);
     return started;
@@ -240,6 +243,7 @@ export class Clients {
     const host = this.#hostFor(node);
     const options = { bucket, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
+    entry.isUnconfirmed = request.isUnconfirmed;
     for (const each of [request, ...request.later]) this.#addKey(each.key);
     const first = this.#identified(request, host);
     // Only the caller may replace an ID of its own.

@@ -66,6 +66,8 @@ export interface HistoryEntry {
   readonly inputContext: CausalContext | undefined;
   /** The values that a conditional write expects the key to have. It replaces exactly these. */
   readonly expectedValues?: readonly string[] | undefined;
+  /** Whether a get may return a stale value, which only the check of a later write reveals. */
+  readonly isUnconfirmed?: boolean;
   /** The items of the atomic batch that this write is one of. They share their attempts. */
   readonly batch?: readonly HistoryEntry[] | undefined;
   /** The bounds and limit of a range, whose prefix is `key`. */
@@ -132,6 +134,7 @@ export class RecordedEntry implements HistoryEntry {
   returned: readonly string[] | undefined = undefined;
   receipt: CoreReceipt | undefined = undefined;
   expectedValues: readonly string[] | undefined = undefined;
+  isUnconfirmed = false;
   range: RangeQuery | undefined = undefined;
   batch: readonly RecordedEntry[] | undefined = undefined;
   /** The context of the response, still sealed. */

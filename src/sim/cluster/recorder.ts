@@ -49,7 +49,7 @@ type Hooks = { readonly [Hook in keyof Observer]-?: NonNullable<Observer[Hook]>[
 export class Recorder {
   readonly trace: Trace = new Trace();
   readonly history: HistoryEntry[] = [];
-  /** Mutations of counters, whose values do not identify a write. They use their own checker. */
+  /** Commands and unconfirmed gets, to whose values the checkers of `history` do not apply. */
   readonly commandRequests: HistoryEntry[] = [];
   /** Event counts by kind, or by kind and detail where the detail matters. */
   readonly eventDetails: Map<EventName, number> = new Map();
@@ -240,6 +240,6 @@ function joined<Kind extends string, Detail extends string>(
   return name as `${Kind}/${Detail}`;
 }
 
-function isCommand({ operation, key }: HistoryEntry): boolean {
-  return operation === "mutate" || isCommandKey(key);
+function isCommand({ operation, key, isUnconfirmed }: HistoryEntry): boolean {
+  return operation === "mutate" || isUnconfirmed === true || isCommandKey(key);
 }

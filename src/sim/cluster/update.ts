@@ -4,7 +4,8 @@
  *
  * The library's own policy decides when to start over. Each read and write is a separate operation
  * in the history and may be retried. Unlike the library, it reads again after every conflict,
- * because the checkers need the values that a write replaces.
+ * because the checkers need the values that a write replaces. As in the library, the first read is
+ * unconfirmed if a retry is allowed.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
@@ -54,7 +55,8 @@ export class Update {
   start(): void {
     const { client, key } = this.#deps;
     this.#readAt = this.#deps.clock.now;
-    const read = client.get(key, this.#options());
+    const isUnconfirmed = this.#round === 0 && (this.#deps.options.retries ?? 0) > 0;
+    const read = client.get(key, { ...this.#options(), isUnconfirmed });
     this.#whenDone(read, () => {
       if (read.entry.status === "ok") this.#write(read);
       else this.#deps.onDone(read);
@@ -66,7 +68,9 @@ export class Update {
     if (this.#isExpired) return this.#deps.onDone(read);
     const { entry, outcome } = read;
     const value = change(++this.#round, entry.returned!);
-    if (value === undefined && outcome!.kind !== "found") return this.#deps.onDone(read);
+    if (value === undefined && outcome!.kind !== "found") {
+      return entry.isUnconfirmed ? this.start() : this.#deps.onDone(read);
+    }
     const version = outcome!.kind === "found" ? outcome!.version! : ABSENT_VERSION;
     const siblings = outcome!.kind === "found" ? outcome!.siblings : [];
     const expectedValues = siblings.map((sibling) => utf8Decode(sibling.value) ?? "(not text)");

@@ -54,6 +54,7 @@ test("forward: sends the whole request and its remaining time to the preferred c
   const defaults = {
     ignoresContext: false,
     isOrdered: false,
+    isUnconfirmed: false,
     statedKind: undefined,
     declined: 0,
     call: undefined,

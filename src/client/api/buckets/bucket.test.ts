@@ -7,7 +7,7 @@ import { Store } from "../store.ts";
 import { text } from "../../request/codec.ts";
 import { Context } from "../../request/context.ts";
 import { DELETE } from "../update.ts";
-import { CONCURRENCY_MAX } from "../../request/map-concurrent.ts";
+import { RUN_COMMANDS_MAX } from "../../../core/protocol/run.ts";
 import { type Resolver, resolver } from "../../request/resolver.ts";
 import {
   type Script,
@@ -181,10 +181,10 @@ test("getMany: preserves the order and returns undefined for missing keys", asyn
 
 test("getMany: the timeout covers the whole call", async () => {
   const { bucket, backend } = createBucket(() => "silence");
-  const keys = Array.from({ length: CONCURRENCY_MAX + 1 }, (_, index) => `k${index}`);
+  const keys = Array.from({ length: RUN_COMMANDS_MAX + 1 }, (_, index) => `k${index}`);
   void bucket.getMany(keys, { timeoutMs: 5_000 });
   await new Promise(setImmediate);
-  assert.equal(backend.requests.length, CONCURRENCY_MAX);
+  assert.equal(backend.requests.length, RUN_COMMANDS_MAX);
   for (const { timeoutMs } of backend.requests) assert.ok(timeoutMs > 0 && timeoutMs <= 5_000);
 });
 
@@ -247,7 +247,13 @@ test("update: DELETE deletes the values read, and sends no write for a missing k
 
   const empty = createBucket(holding([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);
-  assert.equal(empty.backend.requests.length, 1);
+  assert.deepEqual(
+    empty.backend.requests.map(({ operation, isUnconfirmed }) => [operation, isUnconfirmed]),
+    [
+      ["get", true],
+      ["get", false],
+    ],
+  );
 });
 
 test("update: a callback that returns nothing does not delete the key", async () => {
@@ -256,7 +262,10 @@ test("update: a callback that returns nothing does not delete the key", async ()
     bucket.update("k", () => undefined),
     { code: "INVALID_ARGUMENT" },
   );
-  assert.equal(backend.requests.length, 1);
+  assert.deepEqual(
+    backend.requests.map(({ operation }) => operation),
+    ["get", "get"],
+  );
 });
 
 test("an undefined ifVersion is rejected instead of writing unconditionally", async () => {
@@ -325,7 +334,7 @@ test("update: rejects with the callback's error and releases the key lock", asyn
   const next = bucket.update("k", () => "v");
   await assert.rejects(broken, RangeError);
   assert.equal(await next, "v");
-  assert.equal(backend.requests.length, 3);
+  assert.equal(backend.requests.length, 4);
 });
 
 test("update: rejects a callback that returns a promise", async () => {

@@ -52,6 +52,7 @@ import { Stream } from "../collections/stream.ts";
 import { SortedSet } from "../collections/sorted-set.ts";
 import { Context } from "../../request/context.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
+import { RUN_COMMANDS_MAX } from "../../../core/protocol/run.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { withValue } from "../listed-entry.ts";
 import { fencingTokenOf, receiptOf } from "../../request/receipt.ts";
@@ -419,9 +420,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const checked = checkOptions("get", options);
     if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
     const budget = new TimeBudget(checked.timeoutMs, clockOf(this.#access.scope));
-    const values = await mapConcurrent<UserKey, V | undefined>(keys, async (key) =>
-      this.#untyped.get(key, budget.withRemaining(checked)),
-    );
+    const get = async (key: UserKey) => this.#untyped.get(key, budget.withRemaining(checked));
+    // The gets of a linearizable bucket share their requests and their confirmations.
+    const concurrency = this.#access.isLinearizable ? RUN_COMMANDS_MAX : undefined;
+    const values = await mapConcurrent<UserKey, V | undefined>(keys, get, concurrency);
     return values as { -readonly [Index in keyof Keys]: V | undefined };
   }
 
@@ -556,10 +558,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   /**
    * Iterates over the keys and values of the bucket, in no particular order.
    *
-   * A key that exists during the whole scan is returned exactly once, with the value that `get`
-   * returns. Keys that are written or deleted during the scan may or may not appear. Sets, maps and
-   * sorted sets have no such value and appear only in `keys`. Read options apply to each read,
-   * and `r` also sets how many replicas must list their keys.
+   * A key that exists during the whole scan is returned exactly once, with a value that `get` could
+   * have returned during the scan. Keys that are added or deleted meanwhile may or may not appear.
+   * Sets, maps and sorted sets have no such value and appear only in `keys`. Read options apply to
+   * each read, and `r` also sets how many replicas must list their keys.
    *
    * @example
    * ```ts

@@ -5,13 +5,14 @@
  * counts as a violation even if its value happens to be right.
  *
  * A direct commit has no chosen reply. It needs a local call on the only member, and a token that
- * a durable entry has reserved.
+ * a durable entry has reserved. An unconfirmed get needs no votes if it returns only versions.
  */
 import type { LogMessage } from "#src/core/commit-log/messages.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { boundToKeys, type CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { laterOutcomesOf } from "#src/core/protocol/run.ts";
 import { DIRECT_TOKENS } from "#src/core/commit-log/direct-commits.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { LogChecker } from "./log-checker.ts";
@@ -154,6 +155,12 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     const isConfirmed =
       (this.#confirmed.get(`${node} ${partition}`) ?? 0) > step ||
       isQuorum(layout, partition, (voter) => voter === node);
+    if (request.isUnconfirmed) {
+      const hasFailure = laterOutcomesOf(outcome).some(({ kind }) => kind === "failed");
+      return this.expect(isConfirmed || !hasFailure, "L47", partition, () => {
+        return `${what} without a confirmation, although a command of its run has failed`;
+      });
+    }
     this.expect(isConfirmed, "L13", partition, () => {
       return `${what}, but no quorum has voted on a request that it sent afterwards`;
     });
