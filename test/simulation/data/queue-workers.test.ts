@@ -287,3 +287,27 @@ test("a worker moves a backlog of large jobs in pages of a few megabytes", async
   // The first page comes before the worker knows the size of the jobs.
   assert.deepEqual(new Set(limits), new Set([16, 8]));
 });
+
+test("a worker reads a job again that has changed since its signal", async (t) => {
+  const { time, queue, work, until, finish } = await start();
+  const started: string[] = [];
+  work(({ value }) => void started.push(value));
+  await time.run(1_000);
+  const write = Reflect.get(JobStore.prototype, "write");
+  let isReplaced = false;
+  t.mock.method(
+    JobStore.prototype,
+    "write",
+    async function (this: JobStore, ...request: Parameters<typeof write>) {
+      if (request[0]?.record.state === "ready" && !isReplaced) {
+        isReplaced = true;
+        await queue.cancel("a");
+        await queue.enqueue("a", "second");
+      }
+      return write.apply(this, request);
+    },
+  );
+  await finish(queue.enqueue("a", "first"));
+  await until(1_000, () => started.length > 0);
+  assert.deepEqual(started, ["second"]);
+});

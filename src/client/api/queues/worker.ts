@@ -303,6 +303,9 @@ export class Worker implements JobContext {
       return ended !== undefined;
     };
     try {
+      // The claim checks the version, so an outdated job of the signal only leads to the read.
+      const signaled = isInternal(key) ? undefined : this.#signal.takeJob(key);
+      if (signaled !== undefined && (await start(signaled))) return true;
       const job = await this.jobs.read(key);
       if (job?.record.state !== "ready") return false;
       if (!isInternal(key)) return await start(job);
