@@ -5,6 +5,7 @@ import { streamReplica } from "#src/client/scan/stream-replica.ts";
 import type { RowBackend } from "#src/client/scan/row-backend.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
+import { NO_CURSOR } from "#src/core/storage/page-reader.ts";
 import { type BlockRow, decodeBlock, encodeBlock } from "#src/core/stream/block.ts";
 import type { StreamOpen } from "#src/core/stream/messages.ts";
 import type { BulkBlocksResponse } from "#src/core/wire/bulk-codec.ts";
@@ -21,13 +22,14 @@ export function partitionBlocks(
 ): Promise<(readonly BlockRow[])[]> {
   const read = async (): Promise<(readonly BlockRow[])[]> => {
     const found: (readonly BlockRow[])[] = [];
-    const failure = await streamReplica(client, node, {
+    const next = await streamReplica(client, node, {
       blocks: new PartitionBlocks(),
       partition,
+      section: { from: NO_CURSOR, bytesMax: Infinity },
       bucket,
       onRows: (rows) => void found.push(rows),
     });
-    assert.equal(failure, undefined);
+    assert.equal(next, NO_CURSOR);
     return found;
   };
   // A node may still be refilling.

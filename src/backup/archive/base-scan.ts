@@ -1,13 +1,17 @@
 /**
  * Copies the rows of a running cluster by reading a few partitions at a time from their replicas.
  *
- *     partition ─▶ all replicas in parallel ─▶ one stream of blocks per replica
- *               └▶ RowMerger ─▶ packs of 4 MiB, one at a time
+ *     section ─▶ all replicas in parallel ─▶ one stream of blocks per replica
+ *             └▶ RowMerger ─▶ packs of 4 MiB, one at a time
+ *
+ * A partition is read in key order, one section at a time. Each replica sends about 2 MiB, and the
+ * section ends at the lowest key at which one of them has stopped. Each key is therefore read from
+ * all of these replicas, and a partition of any size needs little memory.
  *
  * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
- * of a partition can be read completely, the scan fails, or lists the partition as missing if a
- * partial backup is allowed. Each pack lists the finished partitions, so a scan can be resumed.
- * A finished partition is read again if a bucket has moved into it.
+ * of a section can be read completely, the scan fails, or lists the partition as missing if a
+ * partial backup is allowed. Each pack lists how far each partition is copied, so a scan can be
+ * resumed. A finished partition is read again if a bucket has moved into it.
  */
 import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
 import type { ReadFailure } from "../../client/scan/read-replica.ts";
@@ -20,6 +24,8 @@ import { type Key, kindOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
+import { NO_CURSOR } from "../../core/storage/page-reader.ts";
+import { sizeOfRows } from "../../core/stream/block.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { VERSION } from "../../server/version.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -46,9 +52,10 @@ export interface BaseScanOptions {
   readonly needs: "none" | "one" | "quorum";
   /** The storage problems that each node found at startup, recorded in the manifest. */
   readonly fetchFindings?: () => Promise<ReadonlyMap<NodeId, string>>;
-  /** Called with the number of partitions that an interrupted backup has already copied. */
-  readonly onResume?: (partitions: number) => void;
-  readonly onPartition?: () => void;
+  /** Called with the number of keys that an interrupted backup has already copied. */
+  readonly onResume?: (keys: number) => void;
+  /** Called for each block, with the keys so far and the bytes that all replicas have sent. */
+  readonly onProgress?: (keys: number, readBytes: number) => void;
 }
 
 interface ScanScope {
@@ -57,15 +64,18 @@ interface ScanScope {
   readonly copysets: () => readonly Copyset[] | undefined;
 }
 
-/** The rows of one partition while its replicas are read. */
-interface PartitionCopy {
+/** The rows of one section while its replicas are read. */
+interface SectionCopy {
   readonly partition: number;
+  readonly from: string;
+  /** The lowest bound at which a node has stopped before the end of the partition. */
+  end: string | undefined;
   readonly rows: RowMerger;
   /** The replicas that could not read each key. */
   readonly damaged: Map<Key, Set<NodeId>>;
 }
 
-/** The nodes whose rows or hints of a partition were read completely under one layout. */
+/** The nodes whose rows or hints of a section were read completely under one layout. */
 interface Attempt {
   readonly layout: Layout;
   readonly nodes: NodeId[];
@@ -74,6 +84,7 @@ interface Attempt {
 type Coverage = Pick<BackedUpPartition, "read" | "hasQuorum" | "unreadNodes">;
 
 const PACK_BYTES: number = 4 * 1024 * 1024;
+const SECTION_BYTES: number = 2 * 1024 * 1024;
 
 /** Returns the settings of the declared buckets that an archive covers. */
 export function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly CatalogueEntry[] {
@@ -94,6 +105,8 @@ export class BaseScan {
   #damagedRows: DamagedRow[] = [];
   #findings: ReadonlyMap<NodeId, string> | undefined = undefined;
   #packs = 0;
+  #keys = 0;
+  #readBytes = 0;
   /** The rows of the next pack. */
   #rows: KeyRecord[] = [];
   #rowBytes = 0;
@@ -121,7 +134,10 @@ export class BaseScan {
     if (packs > 0) await this.#resume(packs);
     await walkPartitions(this.#calls.backend, {
       onlyBucket: this.#archive.source.bucket,
-      readAt: (partition) => this.#partitions.get(partition)?.epoch,
+      readAt: (partition) => {
+        const copied = this.#partitions.get(partition);
+        return copied?.next === undefined ? copied?.epoch : undefined;
+      },
       read: (partition) => this.#copy(partition),
     });
     await this.#writePack();
@@ -147,36 +163,51 @@ export class BaseScan {
     this.#packs = packs;
     this.#startedAt = header.startedAt;
     this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
-    this.#options.onResume?.(this.#partitions.size);
-    this.#partitions.forEach(() => this.#options.onPartition?.());
+    for (const { keys } of this.#partitions.values()) this.#keys += keys;
+    this.#options.onResume?.(this.#keys);
   }
 
   async #copy(partition: number): Promise<void> {
-    const isRepeated = this.#partitions.delete(partition);
-    this.#damagedRows = this.#damagedRows.filter((row) => row.partition !== partition);
-    this.#partitions.set(partition, await this.#copyRows(partition));
-    if (!isRepeated) this.#options.onPartition?.();
+    let copied = this.#partitions.get(partition);
+    if (copied !== undefined && copied.next === undefined) {
+      this.#keys -= copied.keys;
+      this.#partitions.delete(partition);
+      this.#damagedRows = this.#damagedRows.filter((row) => row.partition !== partition);
+      copied = undefined;
+    }
+    do {
+      copied = await this.#copySection(partition, copied);
+      if (this.#rowBytes >= PACK_BYTES) await this.#writePack();
+    } while (copied.next !== undefined);
   }
 
-  async #copyRows(partition: number): Promise<BackedUpPartition> {
+  /** Adds the section that follows `before` to the next pack, and returns the new progress. */
+  async #copySection(
+    partition: number,
+    before: BackedUpPartition | undefined,
+  ): Promise<BackedUpPartition> {
     const { epoch, ownersEach } = this.#calls.backend.layout();
-    await using rows = new RowMerger();
-    const damaged = new Map<Key, Set<NodeId>>();
-    const coverage = await this.#readReplicas({ partition, rows, damaged });
+    const [rows, damaged] = [new RowMerger(), new Map<Key, Set<NodeId>>()];
+    const from = before?.next ?? NO_CURSOR;
+    const copy: SectionCopy = { partition, from, end: undefined, rows, damaged };
+    const coverage = await this.#readReplicas(copy);
+    // Some replica has not been read for the later keys, so they belong to the next section.
+    const isLater = (key: Key): boolean => copy.end !== undefined && key >= copy.end;
     const totals = { keys: 0, bytes: 0, damaged: 0 };
     const saved = new Set<Key>();
     for await (const table of rows.tables()) {
       for (const [key, record] of table) {
+        if (isLater(key)) continue;
         if (damaged.has(key)) saved.add(key);
         const isUserKey = kindOf(key) !== "chunk" && !isReserved(key);
         if (isUserKey && !isTombstoneRecord(record)) totals.keys++;
         totals.bytes += key.length + record.length;
         this.#rows.push({ key, record });
         this.#rowBytes += key.length + record.length;
-        if (this.#rowBytes >= PACK_BYTES) await this.#writePack();
       }
     }
     for (const [key, nodes] of damaged) {
+      if (isLater(key)) continue;
       totals.damaged += nodes.size;
       // An outdated copy of an intent or a decision would restore a part of a transaction.
       const copies = coverage.read.filter((id) => !nodes.has(id as NodeId)).length;
@@ -185,7 +216,12 @@ export class BaseScan {
         this.#listDamaged({ node, partition, ...printableKey(key), isSaved });
       }
     }
-    return { partition, epoch, ...coverage, ...totals };
+    const section = { partition, epoch, ...coverage, ...totals };
+    const all = before === undefined ? section : joinSections(before, section);
+    const copied = copy.end === undefined ? all : { ...all, next: copy.end };
+    this.#partitions.set(partition, copied);
+    this.#keys += totals.keys;
+    return copied;
   }
 
   #writePack(): Promise<void> {
@@ -196,7 +232,7 @@ export class BaseScan {
     return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
   }
 
-  async #readReplicas(copy: PartitionCopy): Promise<Coverage> {
+  async #readReplicas(copy: SectionCopy): Promise<Coverage> {
     const { owners, needs } = this.#options;
     const resultOf = ({ layout, nodes }: Attempt) => {
       const replicas = layout.owners(copy.partition);
@@ -233,24 +269,29 @@ export class BaseScan {
   }
 
   /** Returns the reason why the replica could not be read completely, or undefined on success. */
-  #readReplica(
-    { partition, rows, damaged }: PartitionCopy,
+  async #readReplica(
+    copy: SectionCopy,
     { node: replica, isHinted }: NodeSource,
   ): Promise<ReadFailure | undefined> {
-    const { bucket } = this.#archive.source;
-    return streamReplica(this.#calls, replica, {
+    const { partition, from, rows, damaged } = copy;
+    const next = await streamReplica(this.#calls, replica, {
       blocks: this.#blocks,
       partition,
-      bucket,
+      section: { from, bytesMax: SECTION_BYTES },
+      bucket: this.#archive.source.bucket,
       isHinted,
-      onRows: async (block) => {
+      onRows: (block) => {
         this.#signal.throwIfAborted();
         for (const { key } of block.filter((row) => row.record.length === 0 || !rows.add(row))) {
           damaged.set(key, (damaged.get(key) ?? new Set<NodeId>()).add(replica));
         }
-        await rows.spillIfFull();
+        this.#readBytes += sizeOfRows(block);
+        this.#options.onProgress?.(this.#keys, this.#readBytes);
       },
     });
+    if (typeof next !== "string") return next;
+    if (next !== NO_CURSOR && (copy.end === undefined || next < copy.end)) copy.end = next;
+    return undefined;
   }
 
   /** When the list is full, a lost row takes the place of a row that another replica supplied. */
@@ -277,4 +318,18 @@ export class BaseScan {
     const { epoch, strategy, ownersEach: replicas, partitionCount: partitions } = layout;
     return { epoch, strategy, replicas, partitions, nodes };
   }
+}
+
+/** A partition is covered only as well as its worst section. */
+function joinSections(before: BackedUpPartition, last: BackedUpPartition): BackedUpPartition {
+  return {
+    partition: before.partition,
+    epoch: before.epoch,
+    read: last.read.length < before.read.length ? last.read : before.read,
+    hasQuorum: before.hasQuorum && last.hasQuorum,
+    unreadNodes: Math.max(before.unreadNodes, last.unreadNodes),
+    keys: before.keys + last.keys,
+    bytes: before.bytes + last.bytes,
+    damaged: before.damaged + last.damaged,
+  };
 }

@@ -11,6 +11,7 @@ import {
   checkCatalogue,
   TRANSACTIONS_BUCKET,
 } from "../../core/model/buckets/catalogue.ts";
+import { CURSOR_BYTES_MAX } from "../../core/storage/page-limits.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { formatUserKey } from "../../core/model/keys/tuple.ts";
 
@@ -43,9 +44,11 @@ export interface BackedUpPartition {
   readonly partition: number;
   /** The layout epoch at which its read began. */
   readonly epoch: number;
-  /** The replicas that were read completely. Empty if the partition is missing. */
+  /** The lower bound of the keys that the scan has yet to copy. It is absent once it has all. */
+  readonly next?: string;
+  /** The replicas that were read for the section with the fewest. Empty if a section is missing. */
   readonly read: readonly string[];
-  /** Whether the nodes that were read overlap every write quorum. */
+  /** Whether the nodes that were read overlap every write quorum, in each section. */
   readonly hasQuorum: boolean;
   /** The number of nodes that were not read, and may have the only copies of a write. */
   readonly unreadNodes: number;
@@ -70,7 +73,7 @@ export interface DamagedRow {
 /** The header of each pack of a base backup, from which an interrupted backup resumes. */
 export interface ScanProgress {
   readonly startedAt: string;
-  /** The partitions whose rows are all in this pack and in earlier ones. */
+  /** The partitions whose rows up to `next` are all in this pack and in earlier ones. */
   readonly partitions: readonly BackedUpPartition[];
   readonly damagedRows: readonly DamagedRow[];
 }
@@ -114,6 +117,7 @@ const NODE = v.object({
 const PARTITION = v.object({
   partition: COUNT,
   epoch: COUNT,
+  next: v.exactOptional(v.pipe(v.string(), v.maxLength(CURSOR_BYTES_MAX), v.regex(/^[\0-\xff]+$/))),
   read: v.array(PRINTABLE),
   hasQuorum: v.boolean(),
   unreadNodes: COUNT,

@@ -64,7 +64,10 @@ export async function restoreBackup(
 ): Promise<RestoreReport> {
   if (options.exact) await addClusterKeys(calls, snapshot);
   const restore = new KeyRestore(calls, snapshot, options);
-  await sendInBlocks(snapshot.keys(), sizeOf, (block) => restore.restoreBlock(block));
+  await sendInBlocks(snapshot.keys(), sizeOf, async (block) => {
+    await restore.restoreBlock(block);
+    snapshot.onRows?.(block.length);
+  });
   await restore.restoreJobLists();
   await restore.retryViolations(calls.backend.layout());
   return restore.report;
@@ -96,7 +99,9 @@ async function addClusterKeys(calls: EveryReplica, snapshot: Snapshot): Promise<
     epochs.set(partition, calls.backend.layout().epoch);
     for (let from = ""; from < listingPosition(partition + 1);) {
       const union = await lister.list({ ...listing, partitions: [partition], from });
-      for (const key of union.present()) {
+      const keys = [...union.present()];
+      snapshot.onRows?.(keys.length);
+      for (const key of keys) {
         const bucket = bucketOf(key);
         if (prefix === "" && bucket === CONSUMERS_BUCKET) continue;
         if (isSelected(key, snapshot.prefixIn(bucket))) rows.add({ key, record });

@@ -17,7 +17,7 @@ test("row merger: merges each key once, in tables of bounded size", async () => 
   const chunks = Array.from({ length: 100 }, (_, at) => chunkKeyOf(collection, `${at}`));
   const plain = Array.from({ length: 2_000 }, (_, at) => keyOf("b", `${at}`));
   const keys = [...chunks, ...plain, collection];
-  await using merger = new RowMerger(12_000);
+  await using merger = new RowMerger(undefined, 12_000);
   // The replicas of a partition add their rows concurrently.
   const addAll = async (low: number): Promise<void> => {
     for (const [at, key] of keys.entries()) {

@@ -30,14 +30,19 @@ const SPLITS_MAX = 4;
 /** A decoded record takes far more memory than its bytes. Nodes store none with so many items. */
 const RECORD_ITEMS_MAX: number = 2 ** 21;
 
+/** Called for each batch of rows that is written to the temporary file, or read from it. */
+type OnRows = (count: number) => void;
+
 export class RowMerger implements AsyncDisposable {
+  readonly #onRows: OnRows | undefined;
   readonly #bytesMax: number;
   readonly #splits: number;
   #table: Map<Key, Uint8Array> = new Map();
   #bytes = 0;
   #file: Promise<SpillFile> | undefined = undefined;
 
-  constructor(bytesMax: number = TABLE_BYTES_MAX, splits = 0) {
+  constructor(onRows?: OnRows, bytesMax: number = TABLE_BYTES_MAX, splits = 0) {
+    this.#onRows = onRows;
     this.#bytesMax = bytesMax;
     this.#splits = splits;
   }
@@ -79,8 +84,9 @@ export class RowMerger implements AsyncDisposable {
     await this.#spill();
     const file = await this.#file;
     for (let group = 0; group < GROUPS; group++) {
-      await using merger = new RowMerger(this.#bytesMax, this.#splits + 1);
+      await using merger = new RowMerger(this.#onRows, this.#bytesMax, this.#splits + 1);
       for await (const rows of file.read(group)) {
+        this.#onRows?.(rows.length);
         await merger.spillIfFull();
         if (rows.every((row) => merger.add(row))) continue;
         throw new BackupError("damaged", "the records of one key are too large to be merged");
@@ -97,7 +103,7 @@ export class RowMerger implements AsyncDisposable {
     const table = this.#table;
     this.#table = new Map();
     this.#bytes = 0;
-    await (await (this.#file ??= SpillFile.create())).write(table);
+    await (await (this.#file ??= SpillFile.create())).write(table, this.#onRows);
   }
 }
 
@@ -127,7 +133,7 @@ class SpillFile {
   }
 
   /** Calls may overlap. */
-  async write(table: ReadonlyMap<Key, Uint8Array>): Promise<void> {
+  async write(table: ReadonlyMap<Key, Uint8Array>, onRows: OnRows | undefined): Promise<void> {
     const groups = Array.from({ length: GROUPS }, (): KeyRecord[] => []);
     for (const [key, record] of table) {
       const hash = hash32OfString(headerKeyOf(key), this.#seed) >>> 0;
@@ -135,6 +141,7 @@ class SpillFile {
     }
     for (const [group, rows] of groups.entries()) {
       if (rows.length === 0) continue;
+      onRows?.(rows.length);
       const block = await encodeObject("", { header: null, rows }, this.#key);
       const offset = this.#length;
       this.#length += block.length;

@@ -47,6 +47,8 @@ export interface SnapshotOptions {
   readonly at?: number | undefined;
   /** Called after each object. */
   readonly onObject?: (name: string, total: number) => void;
+  /** Called for each batch of rows in any step, so that a row counts several times. */
+  readonly onRows?: (count: number) => void;
 }
 
 export interface SavedKey {
@@ -68,9 +70,10 @@ export class Snapshot implements AsyncDisposable {
   readonly manifest: Manifest;
   /** Undefined if the backup is not consistent. */
   readonly momentMs: number | undefined;
-  readonly rows: RowMerger = new RowMerger();
+  readonly rows: RowMerger;
   /** The number of selected rows that were loaded, apart from chunks. */
   rowCount = 0;
+  readonly onRows: SnapshotOptions["onRows"];
   readonly #options: SnapshotOptions;
   /** The prefix without its bucket name. */
   readonly #prefix: string;
@@ -110,6 +113,8 @@ export class Snapshot implements AsyncDisposable {
     this.#point = point;
     this.#buckets = this.manifest.buckets;
     this.#options = options;
+    this.onRows = options.onRows;
+    this.rows = new RowMerger(options.onRows);
     this.#prefix = toFullPrefix("b", options.prefix).slice(1);
   }
 
@@ -217,6 +222,7 @@ export class Snapshot implements AsyncDisposable {
       const isValid = isReserved(row.key) ? open.add(row) : this.#select(row);
       if (!isValid) throw this.archive.damaged(name, "has a malformed record");
     }
+    this.onRows?.(rows.length);
     await this.rows.spillIfFull();
     await open.spillIfFull();
   }

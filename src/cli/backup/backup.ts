@@ -24,6 +24,7 @@ import {
   formatBytes,
   formatDuration,
 } from "../shared/output.ts";
+import { ProgressLine } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type ArchiveFlags, archiveFlags, encryptionKeyOf, storeAt } from "./archive-flags.ts";
 import { Archive, formatSource } from "../../backup/archive/archive.ts";
@@ -37,7 +38,7 @@ import {
   sumOf,
 } from "../../backup/archive/manifest.ts";
 import { type BackupOptions, followBackup, takeBackup } from "../../backup/archive/take-backup.ts";
-import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
+import { backupWarnings, momentField } from "./reporting.ts";
 
 interface BackupFlags extends AdminFlags, ArchiveFlags {
   readonly replicas: "all" | "one";
@@ -139,15 +140,14 @@ async function backUpOnce(
     return { keys: sumOf(manifest, "keys"), code };
   };
   const operation = { action: "backup", bucket: flags.bucket, outcomeOf } as const;
-  const manifest = await runAudited(client, operation, async () => {
-    using progress = new TerminalProgress("partitions");
-    return await takeBackup(client, archive, {
-      ...commonOptions(client, flags),
+  const progress = new ProgressLine();
+  const manifest = await runAudited(client, operation, () =>
+    takeBackup(client, archive, {
+      ...commonOptions(client, flags, progress),
       owners: flags.replicas,
       needs: flags.partial ? "none" : "one",
-      onPartition: () => progress.step(client.layout().partitionCount),
-    });
-  });
+    }),
+  ).finally(() => progress.end());
   if (isIncomplete(manifest)) process.exitCode = EXIT.unavailable;
   if (lostRows(manifest).length > 0) process.exitCode = EXIT.damaged;
   printResult(archive, manifest, performance.now() - startedAt, flags);
@@ -157,13 +157,15 @@ async function follow(client: RemoteClient, archive: Archive, flags: BackupFlags
   const stop = new AbortController();
   void waitForStopSignal().then(() => stop.abort());
   const subject = `${formatSource(archive.source)} in ${archive.store.location}`;
+  const progress = new ProgressLine();
   await runAudited(client, { action: "backup", bucket: flags.bucket }, () =>
     followBackup(client, archive, {
-      ...commonOptions(client, flags),
+      ...commonOptions(client, flags, progress),
       baseIntervalMs: flags.baseInterval,
       retentionMs: flags.retention,
       signal: stop.signal,
       onBase: (manifest, isNew) => {
+        progress.end();
         const label = isNew ? "finished a base backup" : "continuing the base backup";
         print(`${label} of ${subject}: ${totalsOf(manifest)}`);
         print(`ready to restore any moment from ${formatMoment(momentOf(manifest.end!))} on`);
@@ -187,12 +189,18 @@ async function forget(client: RemoteClient, { bucket }: BackupFlags): Promise<vo
 function commonOptions(
   client: RemoteClient,
   flags: BackupFlags,
+  progress: ProgressLine,
 ): Omit<BackupOptions, "owners" | "needs"> {
   return {
     timeoutMs: flags.timeout,
     fetchFindings: () => fetchRecoveryFindings(client),
-    onResume: (partitions) =>
-      printStderr(`resuming an interrupted backup after ${formatCount(partitions, "partition")}`),
+    onResume: (keys) =>
+      printStderr(`resuming an interrupted backup after ${formatCount(keys, "key")}`),
+    onProgress: (keys, bytes) =>
+      progress.show(
+        undefined,
+        () => `${formatCount(keys, "key")} copied, ${formatBytes(bytes)} read`,
+      ),
     onGap: () => printStderr("the journal has a gap, so a new base backup starts"),
     onDamage: ({ damage }) => printStderr(`${damage.object} is unreadable; run gramme verify`),
     onWait: (members) => {

@@ -10,18 +10,24 @@ import {
   missingPartitions,
 } from "../../backup/archive/manifest.ts";
 
-/** Counts items on a terminal, and shows nothing elsewhere. */
-export class TerminalProgress implements Disposable {
-  readonly #unit: string;
+/** Counts the objects of a backup, and then its keys. The rows show the progress in between. */
+export class SnapshotProgress implements Disposable {
   #progress: Progress | undefined = undefined;
+  #unit = "";
+  #rows = 0;
+  #extra = "";
 
-  constructor(unit: string) {
-    this.#unit = unit;
-  }
+  readonly onObject = (_name: string, total: number): void => this.step(total, "objects verified");
 
-  readonly step = (total: number): void => {
-    if (process.stderr.isTTY) (this.#progress ??= new Progress(total, this.#unit)).step();
+  readonly onRows = (count: number): void => {
+    this.#extra = `${(this.#rows += count)} rows processed`;
+    this.#progress?.update(this.#extra);
   };
+
+  step(total: number, unit: string): void {
+    if (unit !== this.#unit) [this.#progress, this.#unit] = [new Progress(total, unit), unit];
+    this.#progress!.step(this.#extra);
+  }
 
   [Symbol.dispose](): void {
     this.#progress?.end();

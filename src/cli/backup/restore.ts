@@ -30,7 +30,7 @@ import {
 import type { ReportedKey, RestoreSkipReason } from "../../backup/archive/restore-tally.ts";
 import { Snapshot } from "../../backup/archive/snapshot.ts";
 import { restoreSettings, type SettingsResult, restoreKinds } from "./restore-settings.ts";
-import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
+import { backupWarnings, momentField, SnapshotProgress } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags, SnapshotFlags {
   readonly overwrite?: true;
@@ -135,7 +135,8 @@ async function restore(
   location: string,
   flags: RestoreFlags,
 ): Promise<Restored> {
-  await using snapshot = await load(location, flags);
+  using progress = new SnapshotProgress();
+  await using snapshot = await load(location, flags, progress);
   if (flags.exact) assertExactIsSafe(snapshot);
   // A misspelled --bucket must not empty the bucket of --as.
   const exact = flags.exact && (flags.as === undefined || snapshot.rowCount > 0);
@@ -144,19 +145,22 @@ async function restore(
   // With a prefix, only a bucket without settings and keys gets its kind.
   if (flags.prefix === undefined) await restoreKinds(client, declared, options);
   else await restoreKinds(client, snapshot.buckets, { dryRun: flags.dryRun });
-  using progress = new TerminalProgress(flags.dryRun ? "keys compared" : "keys restored");
+  const unit = flags.dryRun ? "keys compared" : "keys restored";
   const calls = new EveryReplica(client, flags.timeout);
-  const onKey = (): void => progress.step(snapshot.rowCount);
+  const onKey = (): void => progress.step(snapshot.rowCount, unit);
   const report = await restoreBackup(calls, snapshot, { ...options, onKey });
   const settings = await restoreSettings(client, declared, options);
   return { ...report, snapshot, settings, clusterId: client.layout().clusterId };
 }
 
-async function load(location: string, flags: RestoreFlags): Promise<Snapshot> {
+async function load(
+  location: string,
+  flags: RestoreFlags,
+  { onObject, onRows }: SnapshotProgress,
+): Promise<Snapshot> {
   const archive = await Archive.open(await storeAt(location), encryptionKeyOf(flags));
   if (flags.at === undefined) await assertNewestIsWanted(archive);
-  using progress = new TerminalProgress("objects verified");
-  return await Snapshot.load(archive, { ...flags, onObject: (_, total) => progress.step(total) });
+  return Snapshot.load(archive, { ...flags, onObject, onRows });
 }
 
 /** An exact restore also removes the settings of the buckets that had none. */

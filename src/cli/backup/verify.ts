@@ -12,7 +12,7 @@ import {
   type IntactBackup,
   verifyBackup,
 } from "../../backup/archive/verify-backup.ts";
-import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
+import { backupWarnings, momentField, SnapshotProgress } from "./reporting.ts";
 
 const LISTED_MAX = 20;
 const VERDICT_EXIT = { good: EXIT.ok, partial: EXIT.unavailable, damaged: EXIT.damaged } as const;
@@ -52,8 +52,9 @@ async function verify(
   archive: Archive,
   flags: SnapshotFlags,
 ): Promise<IntactBackup | DamagedBackup> {
-  using progress = new TerminalProgress("objects verified");
-  return await verifyBackup(archive, { ...flags, onObject: (_, total) => progress.step(total) });
+  using progress = new SnapshotProgress();
+  const { onObject, onRows } = progress;
+  return await verifyBackup(archive, { ...flags, onObject, onRows });
 }
 
 function toDocument({ manifest, momentMs, periods, ...counts }: IntactBackup): object {

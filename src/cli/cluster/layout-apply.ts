@@ -203,7 +203,10 @@ async function watchChange(
   const progress = new ProgressLine();
   while (view.progress !== undefined && !isStopped) {
     const { copied, total } = view.progress;
-    const parts = [formatCopied(view.progress), ...(view.isBlocked ? ["blocked"] : [])];
+    const checked = view.transfers.reduce((sum, { checkedRows }) => sum + checkedRows, 0);
+    const parts = [formatCopied(view.progress)];
+    if (checked > 0) parts.push(`checked ${formatCount(checked, "row")}`);
+    if (view.isBlocked) parts.push("blocked");
     const line = [...parts, ...view.waitReasons].join("; ");
     progress.show(copied.bytes / Math.max(1, total.bytes), () => line);
     await sleep(POLL_INTERVAL_MS);

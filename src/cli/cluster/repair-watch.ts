@@ -95,14 +95,17 @@ export class RepairRun {
       const state = `${this.remaining} ${this.keysMoved} ${this.#isRefilling}`;
       if (state !== before || this.#isRefilling) progressedAt = performance.now();
       before = state;
-      this.#isStalled = performance.now() - progressedAt > STALLED_MS;
+      // A round of a large partition can take longer, and it ends by itself.
+      const isComparing = this.nodes.some(({ remaining }) => "comparing" in remaining);
+      this.#isStalled = !isComparing && performance.now() - progressedAt > STALLED_MS;
       if (this.#isStalled) break;
     }
     progress.end();
   }
 
   get #extra(): string {
-    return `${formatCount(this.keysMoved, "key")} transferred`;
+    const listed = this.#sum(({ keysListed }) => keysListed);
+    return `${formatCount(this.keysMoved, "key")} transferred, ${listed} listed`;
   }
 
   get #isEnded(): boolean {
@@ -153,6 +156,8 @@ class NodeRepairTracker implements NodeRepairProgress {
   remainingCount: number;
   keysMoved = 0;
   keysUnchanged = 0;
+  /** This count starts again if the node restarts. */
+  keysListed = 0;
   /** The response to the latest compare request, which is the baseline for the counters. */
   #first: RepairReport | undefined;
   /** The counts from before the node's latest restart. */
@@ -183,6 +188,7 @@ class NodeRepairTracker implements NodeRepairProgress {
     this.remainingCount = Math.min(pendingPairCount(report), this.requested);
     const moved = Math.max(0, report.keysMoved - first.keysMoved);
     const unchanged = Math.max(0, report.keysUnchanged - first.keysUnchanged);
+    this.keysListed = report.keysListed - first.keysListed;
     this.keysMoved = this.#movedBefore + moved;
     this.keysUnchanged = this.#unchangedBefore + unchanged;
     return true;

@@ -23,6 +23,7 @@
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
+import { refillMarkOf } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
 import { joinsAgain } from "../../core/cluster/startup/join.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -55,7 +56,7 @@ import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-
 import { SettingsReloader } from "./settings-reloader.ts";
 import type { ProcessGroup } from "./process-group.ts";
 
-const WAITING_REPORT_INTERVAL_MS = 5_000;
+const WAITING_REPORT_INTERVAL_MS = 4_000;
 
 export function defineStart(command: Command): void {
   addStartFlags(command);
@@ -276,9 +277,9 @@ async function reportReadiness(node: RunningNode, log: NodeLog, stop: AbortSigna
   const { host, readiness, address } = node;
   let reported = "";
   const timer = setInterval(() => {
-    const { completed, rows } = host.subsystems.layouts.refillReport();
+    const refilled = refillMarkOf(host.subsystems.layouts.refillReport());
     const reason = readiness.reasons.join("; ");
-    const event = { kind: "not-ready", reason, refilled: completed + rows } as const;
+    const event = { kind: "not-ready", reason, refilled } as const;
     if (reason !== "" && JSON.stringify(event) !== reported) log.onEvent(event);
     reported = JSON.stringify(event);
   }, WAITING_REPORT_INTERVAL_MS);

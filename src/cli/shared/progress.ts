@@ -6,7 +6,10 @@ import { printStderr, formatDuration } from "./output.ts";
 
 const BAR_COLUMNS = 12;
 const REDRAW_INTERVAL_MS = 100;
-const LOG_INTERVAL_MS = 5_000;
+const LOG_INTERVAL_MS = 3_000;
+
+/** The steps of a command share the interval, so that no step begins with a longer gap. */
+let loggedAt: number | undefined = undefined;
 
 export class ProgressLine {
   readonly #startedAt: number = performance.now();
@@ -17,8 +20,9 @@ export class ProgressLine {
   show(fraction: number | undefined, text: (elapsedMs: number) => string): void {
     const now = performance.now();
     const everyMs = this.#isTerminal ? REDRAW_INTERVAL_MS : LOG_INTERVAL_MS;
-    if (now - Math.max(this.#reportedAt, this.#isTerminal ? 0 : this.#startedAt) < everyMs) return;
-    this.#reportedAt = now;
+    const shownAt = this.#isTerminal ? this.#reportedAt : (loggedAt ??= this.#startedAt);
+    if (now - shownAt < everyMs) return;
+    this.#reportedAt = loggedAt = now;
     const line = text(now - this.#startedAt);
     if (this.#isTerminal) process.stderr.write(`\r\u001b[K${withBar(fraction, line)}`);
     else printStderr(line);

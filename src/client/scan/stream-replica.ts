@@ -1,27 +1,27 @@
-/** Reads all rows of a partition from one node, despite restarts and layout changes. */
+/** Reads a section of a partition from one node, despite restarts and layout changes. */
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { BlockRow } from "../../core/stream/block.ts";
-import type { PartitionBlocks } from "./partition-blocks.ts";
+import type { PartitionBlocks, Section } from "./partition-blocks.ts";
 import { type ReadFailure, sendToReplica } from "./read-replica.ts";
 import type { RowBackend } from "./row-backend.ts";
 
 export interface RowStreamPlan {
   readonly blocks: PartitionBlocks;
   readonly partition: number;
+  readonly section: Section;
   /** Limits the rows to those of one bucket. */
   readonly bucket?: string | undefined;
   /** Reads the hints that the node stores for the partition. */
   readonly isHinted?: boolean;
-  /** The node gets more credit once this resolves. Rows are repeated if the node restarts. */
-  readonly onRows: (rows: readonly BlockRow[]) => void | Promise<void>;
+  readonly onRows: (rows: readonly BlockRow[]) => void;
 }
 
-/** Returns undefined if the partition was read completely. */
+/** Returns the bound of the remaining keys, as `PartitionBlocks.read` does, or else the failure. */
 export async function streamReplica(
   backend: RowBackend,
   owner: NodeId,
-  { blocks, partition, bucket, isHinted, onRows }: RowStreamPlan,
-): Promise<ReadFailure | undefined> {
+  { blocks, partition, section, bucket, isHinted, onRows }: RowStreamPlan,
+): Promise<string | ReadFailure> {
   const ended = new AbortController();
   const { signal } = ended;
   let failure: ReadFailure | undefined;
@@ -32,15 +32,15 @@ export async function streamReplica(
     if (!("problem" in response)) return response.messages;
     failure = response;
     return [{ kind: "stream-rejected", id: message.id }];
-  });
+  }, section);
   try {
     let next = await stream.next();
-    for (; next.done !== true; next = await stream.next()) await onRows(next.value);
-    if (next.value) return undefined;
+    for (; next.done !== true; next = await stream.next()) onRows(next.value);
+    if (next.value !== undefined) return next.value;
     return failure ?? { problem: `${owner} rejected the request: damaged`, isOutdated: false };
   } finally {
     // Credits that are being retried are no longer needed.
     ended.abort();
-    await stream.return(false);
+    await stream.return(undefined);
   }
 }

@@ -28,7 +28,7 @@ import { type Failed, failed } from "../protocol/outcomes.ts";
 import { storedBounds, isValidRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { timeoutMsOf } from "../quorum/request-timeout.ts";
-import type { RowLoads, RowRange, ScanPosition } from "../storage/engine.ts";
+import type { RowLoads, RowRange } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
 import {
   type Held,
@@ -156,7 +156,7 @@ export class RowLoader implements KeyLoader {
   readonly load = (keys: readonly Key[]): Loading =>
     this.#deps.rows.isSlow === true ? this.#startLoads({ keys }) : DONE;
 
-  loadScan(partition: number, from: ScanPosition | undefined, limit: number): Loading {
+  loadScan(partition: number, from: string, limit: number): Loading {
     const { rows } = this.#deps;
     if (rows.isSlow !== true) return DONE;
     const wait = new Wait(this.#waits.nextId(), []);

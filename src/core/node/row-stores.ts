@@ -27,6 +27,7 @@ import type { CollectionStore } from "../replica/collections/env.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { Coordinator } from "../routing/coordinator.ts";
 import { DAMAGED, type RowRead, type RowWrite } from "../storage/engine.ts";
+import { keyOrderScanner } from "../storage/key-order-scanner.ts";
 import {
   collectableFromMs,
   collectableKind,
@@ -65,6 +66,8 @@ export function antiEntropyStore(node: StoreDeps): AntiEntropyStore {
   const { rows } = node.deps;
   return {
     load: node.loader.load,
+    keyCount: (partition) =>
+      [...rows.keyspaces(partition).values()].reduce((sum, { keys }) => sum + keys, 0),
     digest: (partition, key) => node.replica.digest(partition, key),
     record: (partition, key) => node.replica.recordBytes(partition, key),
     storeBlock: (block, done) => {
@@ -171,6 +174,7 @@ export function transferStore(node: StoreDeps): RowStore {
     keyspaces: (partition) => rows.keyspaces(partition),
     storeCopy: (partition, key, record) => node.replica.storeCopy({ partition, key }, record),
     storeBlock: (records, done) => storeBlock(node, records, true, done),
+    scanner: (partition) => keyOrderScanner(rows, partition),
     loadScan: (partition, from, limit) => node.loader.loadScan(partition, from, limit),
     tree: (partition) => rows.tree(partition),
     hasDamagedRows: (partition) => rows.hasDamagedRows(partition),

@@ -143,6 +143,8 @@ export interface RangeReader {
   readonly hasLostKeys?: boolean;
   /** True once a range was unreadable and has omitted rows. The engine has failed. */
   readonly hasRangeFailed?: boolean;
+  /** Set if a range may also end at `KEYS_END`. It then has corrupt keys of any keyspace too. */
+  readonly spansKeyspaces?: true;
   /**
    * Returns the first `limit` rows with `from <= key < to`, in key order or its reverse. Like
    * `get`, it sees writes that are not durable yet. Both bounds must be in the same keyspace.
@@ -219,13 +221,8 @@ export interface RowLoads {
   /** Whether reads have recently waited for the disk. If not, a load costs more than it saves. */
   readonly isSlow?: boolean;
   loadRow?(partition: number, key: Key, token: number | undefined): boolean;
-  /** Loads the rows of a `scan` without a keyspace. */
-  loadScan?(
-    partition: number,
-    from: ScanPosition | undefined,
-    limit: number,
-    token: number,
-  ): boolean;
+  /** Loads the first `limit` rows of a partition from a bound on, in key order. */
+  loadScan?(partition: number, from: string, limit: number, token: number): boolean;
   loadRange?(range: RowRange, token: number | undefined): boolean;
 }
 

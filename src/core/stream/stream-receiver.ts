@@ -84,10 +84,16 @@ export class StreamReceiver {
   readonly #subject: StreamSubject;
   readonly #sink: BlockSink;
   #attempt: Attempt | undefined = undefined;
-  #cursor: string = NO_CURSOR;
+  #cursor: string;
   #requestAt: Instant = 0;
 
-  constructor(deps: StreamReceiverDeps, { subjectKind, subject }: StreamSubject, sink: BlockSink) {
+  constructor(
+    deps: StreamReceiverDeps,
+    { subjectKind, subject }: StreamSubject,
+    sink: BlockSink,
+    cursor: string = NO_CURSOR,
+  ) {
+    this.#cursor = cursor;
     this.#deps = deps;
     this.#subject = { subjectKind, subject };
     this.#sink = sink;

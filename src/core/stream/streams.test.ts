@@ -88,7 +88,7 @@ class Pair {
 
 test("a block with any changed byte is not decoded", () => {
   const rows = [{ key: "carts/7" as Key, record: Uint8Array.of(1, 2) }];
-  const block = { rows, gcEpoch: 3, next: "n4", isLast: false, isIncomplete: true };
+  const block = { rows, readRows: 5, gcEpoch: 3, next: "n4", isLast: false, isIncomplete: true };
   const bytes = encodeBlock(block);
   assert.deepEqual(decodeBlock(bytes), block);
   for (const [at, byte] of bytes.entries()) {

@@ -112,7 +112,13 @@ export class Streams implements Subsystem {
   }
 
   /** Reads a subject into the sink. The stream waits for a peer that is down until it is closed. */
-  open(now: Instant, from: NodeId, subject: StreamSubject, sink: BlockSink): IncomingStream {
+  open(
+    now: Instant,
+    from: NodeId,
+    subject: StreamSubject,
+    sink: BlockSink,
+    cursor?: string,
+  ): IncomingStream {
     const { self, config, isGcEpochExpired, gcEpoch } = this.#deps;
     const deps: StreamReceiverDeps = {
       nextId: () => ++this.#lastId,
@@ -124,7 +130,7 @@ export class Streams implements Subsystem {
       repeatMs: config.repeatMs,
     };
     const copy = { ...subject, subject: new Uint8Array(subject.subject) };
-    const receiver = new StreamReceiver(deps, copy, {
+    const measured: BlockSink = {
       readyAt: () => sink.readyAt(),
       prepare: (at, block) => sink.prepare?.(at, block) !== false,
       onEnd: (at, result) => sink.onEnd(at, result),
@@ -137,7 +143,8 @@ export class Streams implements Subsystem {
           this.update(doneAt);
         });
       },
-    });
+    };
+    const receiver: StreamReceiver = new StreamReceiver(deps, copy, measured, cursor);
     this.#incoming.set(receiver, from);
     this.#timer.fireBy(now, now);
     return receiver;

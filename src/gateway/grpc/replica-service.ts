@@ -7,7 +7,7 @@ import type { ServiceImpl } from "@connectrpc/connect";
 import { DEFAULT_BUCKET, isReserved } from "../../core/model/buckets/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
+import { PartitionBlocks, type StreamCall } from "../../client/scan/partition-blocks.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -128,17 +128,18 @@ async function* streamRows(
 ): AsyncGenerator<{ rows: RawRow[] }> {
   const { epoch } = caller.node.layout();
   const request = { kind: "rows-request", id: 0, epoch, partition } as const;
-  const blocks = new PartitionBlocks().read(async (message) => {
+  const exchange: StreamCall = async (message) => {
     const response = await sendCopyRequest(caller, { ...request, message });
     if (response.kind !== "blocks-response") throw rejection(response.kind);
     return response.messages;
-  });
+  };
+  const blocks = new PartitionBlocks().read(exchange, { from: "", bytesMax: Infinity });
   let next = await blocks.next();
   for (; next.done !== true; next = await blocks.next()) {
     const rows = next.value.filter(({ key }) => !isReserved(key));
     yield { rows: rows.map(({ key, record }) => toRawRow(key, record)) };
   }
-  if (!next.value) throw rejection("damaged");
+  if (next.value === undefined) throw rejection("damaged");
 }
 
 function treeHashes({ host }: ServedNode, partition: number): { root: bigint; branches: bigint[] } {

@@ -37,6 +37,7 @@ const RepairReport = v.object({
   etaMs: rules.orUndefined(rules.COUNT),
   keysMoved: rules.COUNT,
   keysUnchanged: rules.COUNT,
+  keysListed: rules.COUNT,
   pairStatuses: rules.list(PairStatus, rules.PAIRS_PER_PAGE_MAX),
   next: rules.orUndefined(rules.COUNT),
 });
@@ -52,6 +53,7 @@ const LayoutTransfer = v.object({
   waitsFor: rules.orUndefined(rules.NODE_ID),
   rows: rules.COUNT,
   bytes: rules.COUNT,
+  checkedRows: rules.COUNT,
 });
 
 const LayoutReport = v.object({

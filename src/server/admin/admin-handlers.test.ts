@@ -31,7 +31,7 @@ test("admin handlers: a long hint report keeps the targets with the most keys", 
 test("admin handlers: long layout reports and rejection messages are truncated", async () => {
   const length = RESULT_ITEMS_MAX + 1;
   const wait = { node: nodeId("n1"), reason: "down", partitions: 1 } as const;
-  const transfer = { partition: 1, waitsFor: undefined, rows: 0, bytes: 0 };
+  const transfer = { partition: 1, waitsFor: undefined, rows: 0, bytes: 0, checkedRows: 0 };
   const waits = Array.from({ length }, () => wait);
   const transfers = Array.from({ length }, () => transfer);
   const handlers = handlersOf({ layoutReport: () => ({ ...emptyReport(7), waits, transfers }) });

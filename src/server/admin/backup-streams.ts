@@ -9,12 +9,12 @@
  */
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { TRANSACTIONS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import { keyspace } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { decodeHintRow } from "../../core/dynamo/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
+import { keyOrderScanner } from "../../core/storage/key-order-scanner.ts";
 import { NO_CURSOR, type PageLimits, readRowPage } from "../../core/storage/page-reader.ts";
 import { rowsForBackupOf } from "../../core/protocol/transaction-rows.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
@@ -27,7 +27,6 @@ import {
 import type { BlockSource, SourceBlock } from "../../core/stream/stream-sender.ts";
 import type { BulkRowsRequest } from "../../core/wire/bulk-codec.ts";
 import type { Host } from "../runtime/host.ts";
-import { ScanCursorCodec } from "./scan-cursor.ts";
 
 export interface BackupStreamsDeps {
   readonly host: Host;
@@ -59,7 +58,6 @@ const KEY_KINDS = ["plain", "tuple", "chunk"] as const;
 
 export class BackupStreams {
   readonly #deps: BackupStreamsDeps;
-  readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
   /** Clients choose random IDs. */
   readonly #streams: Map<number, BackupStream> = new Map();
   #opening: BackupStream | undefined = undefined;
@@ -74,11 +72,9 @@ export class BackupStreams {
   /** Returns false if the node has too many streams. */
   open(request: BulkRowsRequest, message: StreamOpen, respond: Respond): boolean {
     if (!this.#streams.has(message.id) && this.#streams.size < STREAMS_MAX) {
-      // With a cursor from before a restart, the stream starts at the first row again.
-      const cursor = this.#cursors.open(binaryToBytes(message.cursor)) ?? NO_CURSOR;
       this.#opening = {
         request,
-        cursor,
+        cursor: message.cursor,
         outbox: [],
         outboxBytes: 0,
         state: "reading",
@@ -168,15 +164,11 @@ export class BackupStreams {
     if (bucket !== undefined && host.layout().catalogue.rules(bucket).isLinearizable) {
       keyspaces?.push(keyspace(TRANSACTIONS_BUCKET, "plain"));
     }
-    const filter = { keyspaces, recordOf: isHinted ? hintedRecordOf : recordBytesOf };
-    const page = readRowPage(host.rows, {
-      boot: host.generation,
-      cursor,
-      partition: isHinted ? HINT_PARTITIONS + partition : partition,
-      filter,
-      limits,
-    });
-    if (typeof page === "string") return "rejected";
+    const stored = isHinted ? HINT_PARTITIONS + partition : partition;
+    const recordOf = isHinted ? hintedRecordOf : recordBytesOf;
+    const scan = keyOrderScanner(host.rows, stored, keyspaces);
+    const page = readRowPage(scan, { cursor, recordOf, limits });
+    if (page === "gap") return "rejected";
     const { partitioner } = host.layout();
     const damaged = page.damaged.map((key) => ({ key, record: EMPTY_BYTES }));
     const rows = [...page.records, ...damaged].filter(
@@ -187,7 +179,7 @@ export class BackupStreams {
     if (isLast) stream.state = "read";
     return {
       rows: bucket === undefined ? rows : rowsForBackupOf(bucket, rows),
-      next: bytesToBinary(this.#cursors.seal(page.next)),
+      next: page.next,
       isLast,
       isIncomplete: false,
     };

@@ -11,6 +11,7 @@ const REFILLED: RefillReport = {
   remaining: 0,
   completed: 0,
   rows: 0,
+  checkedRows: 0,
   waitsFor: [],
   damagedAt: [],
   damagedKeys: [],

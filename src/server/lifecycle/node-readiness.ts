@@ -12,7 +12,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatCount } from "../../core/base/format-count.ts";
 import { nodeName } from "../../core/model/node-id.ts";
-import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
+import { refillMarkOf, type RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/quorums.ts";
 import type { PeerStatus } from "../../core/node/reports/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -77,12 +77,13 @@ export class NodeReadiness {
   async wait(timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     const { host, now } = this.#deps;
     const endsAt = now() + timeoutMs;
-    let progress = { count: 0, at: now() };
+    let progress = { mark: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, rows, waitsFor } = host.subsystems.layouts.refillReport();
-      if (completed + rows > progress.count) progress = { count: completed + rows, at: now() };
-      const isRefilling = remaining > 0 && waitsFor.length === 0;
+      const refill = host.subsystems.layouts.refillReport();
+      const mark = refillMarkOf(refill);
+      if (mark !== progress.mark) progress = { mark, at: now() };
+      const isRefilling = refill.remaining > 0 && refill.waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
       await sleep(POLL_INTERVAL_MS);
     }
@@ -128,8 +129,9 @@ export class NodeReadiness {
 }
 
 function formatRefill(refill: RefillReport): string {
-  const { rows, waitsFor, damagedAt } = refill;
-  const progress = `refilling: ${formatCount(rows, "key")} received`;
+  const { rows, checkedRows, waitsFor, damagedAt } = refill;
+  const checked = checkedRows === 0 ? "" : `, ${checkedRows} checked`;
+  const progress = `refilling: ${formatCount(rows, "key")} received${checked}`;
   if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.map(nodeName).join(", ")}`;
   if (damagedAt.length > 0) {
     const problem = `the only copy of a key is damaged on ${damagedAt.map(nodeName).join(", ")}`;

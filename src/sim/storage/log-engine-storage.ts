@@ -293,12 +293,7 @@ export class LogEngineStorage implements SimulatedStorage {
     return this.#current!.engine.loadRow(partition, key, token);
   }
 
-  loadScan(
-    partition: number,
-    from: ScanPosition | undefined,
-    limit: number,
-    token: number,
-  ): boolean {
+  loadScan(partition: number, from: string, limit: number, token: number): boolean {
     return this.#current!.engine.loadScan(partition, from, limit, token);
   }
 

@@ -241,7 +241,7 @@ async function stubLargeCluster(page: Page): Promise<void> {
       joining: ["n99"],
       leaving: [],
       stages: { waiting: 95, transferring: 1, draining: 0, moved: 4_000 },
-      transfers: [{ partition: 7, from: "n7", to: "n99", rows: 5, bytes: 2_048 }],
+      transfers: [{ partition: 7, from: "n7", to: "n99", rows: 5, bytes: 2_048, checkedRows: 0 }],
     },
   };
   const members = ids.map((id) => ({ ...layout.nodes[0]!, id }));

@@ -83,7 +83,7 @@ test("backup: a corrupt, truncated or unfinished backup is detected and not rest
       assert.equal(refused.code, 6);
       assert.match(refused.stderr, /the backup is unfinished/);
     }
-    assert.match((await dev.run(["backup", whole])).stderr, /resuming .* after 16 partitions/);
+    assert.match((await dev.run(["backup", whole])).stderr, /resuming .* after 100 keys/);
     assert.equal((await verdict(whole)).report.keys, 100);
   });
 });

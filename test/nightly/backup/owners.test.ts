@@ -74,7 +74,7 @@ test("backup: unreadable rows are counted and listed", async () => {
   await cluster.stop();
 });
 
-test("backup: rereads a partition from the start if its node restarts midway", async () => {
+test("backup: continues a partition if its node restarts midway", async () => {
   const dataDir = newDirectory();
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
@@ -167,7 +167,7 @@ test("backup: a value too large for the target cluster does not affect other rec
   const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const payload = new Uint8Array(19 * 1024 * 1024);
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
-  const long = { key: keyOf("default", "{same}long"), record };
+  const long = { key: keyOf("default", "{same}/long"), record };
   // Simulate a source node with a larger `request.valueBytesMax`.
   const gateway = copyBackend(source, async (node, request, timeoutMs) => {
     const response = await source.copy(node, request, timeoutMs);

@@ -179,6 +179,19 @@ test("anti-entropy: a round that can repair nothing is stuck, and not repeated a
   assert.deepEqual([left.rows.get(absentThere!), right.rows.has(absentThere!)], [DAMAGED, false]);
 });
 
+test("anti-entropy: both sides report the keys that they have listed", () => {
+  const [cluster, left, right] = twoReplicas();
+  for (const key of OF_ONE_LEAF) left.put(key, "missed");
+  right.put(OF_ONE_LEAF[0]!, "concurrent");
+  cluster.run(QUIET_MS);
+  oneRound(cluster);
+  const status = { kind: "status", partition: undefined, from: 0 } as const;
+  assert.deepEqual(
+    [left, right].map(({ repair }) => repair.execute(cluster.now, 1, status).keysListed),
+    [OF_ONE_LEAF.length, 1],
+  );
+});
+
 test("anti-entropy: a recent key is skipped, and its leaf too unless the partition is urgent", () => {
   const [cluster, left, right] = twoReplicas();
   const [old, recentHere, recentThere] = OF_ONE_LEAF;

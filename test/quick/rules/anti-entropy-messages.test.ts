@@ -351,6 +351,18 @@ test("anti-entropy: a round also ends if its push stalls, its peer is lost or it
   assert.deepEqual(results, ["unresponsive", "moved", "late", "busy"]);
 });
 
+test("anti-entropy: a round gets more time for each million keys of its partition", () => {
+  const large = new Script({ config: { roundTimeoutMs: 15_000 } });
+  large.node.keyCount = () => 1_000_000;
+  large.reachKeys();
+  const resultsAfter = [8_000, 8_000, 8_000, 6_000].map((ms) => {
+    large.send(large.page({ covered: 0, isLast: false }));
+    large.wait(ms);
+    return large.results;
+  });
+  assert.deepEqual(resultsAfter, [[], [], [], ["late"]]);
+});
+
 test("anti-entropy: an initiator takes each page once and in order, and ends at a wrong one", () => {
   const keys = [0, 1, 2, 3, 4].map((n) => ({ key: taggedKey(n), state: "recent" as const }));
   const script = new Script().reachKeys();

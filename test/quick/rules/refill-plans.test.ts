@@ -9,7 +9,11 @@ import type { LayoutMessage, RefillResponse } from "#src/core/cluster/rebalance/
 import { DowntimeTracker } from "#src/core/cluster/rebalance/replacement/downtime-tracker.ts";
 import type { RowStore } from "#src/core/cluster/rebalance/row-store.ts";
 import { SystemRows } from "#src/core/cluster/rebalance/system-rows.ts";
-import { Refill, type RefillPlan } from "#src/core/cluster/rebalance/transfers/refill.ts";
+import {
+  Refill,
+  refillMarkOf,
+  type RefillPlan,
+} from "#src/core/cluster/rebalance/transfers/refill.ts";
 import {
   layoutOf,
   movingLayout,
@@ -237,7 +241,7 @@ test("rule A15: a refill waits for every replica that is up, and reads all that 
   assert.deepEqual(boot.pass(1_000).asked().at(-1), "b");
   assert.deepEqual([boot.pass(LONG_MS).incomplete, boot.plans.size], [ALL, 0]);
   assert.deepEqual([...new Set(boot.asked())], ["b"]);
-  assert.deepEqual(boot.refill.report(0).waitsFor, ["b"]);
+  assert.deepEqual(boot.refill.report([]).waitsFor, ["b"]);
   boot.respond("b", [1, 2, 3], { hasLogs: true });
   const sources = [...boot.plans].map(([partition, plan]) => [partition, ...plan.sources]);
   assert.deepEqual(sources, [
@@ -248,9 +252,14 @@ test("rule A15: a refill waits for every replica that is up, and reads all that 
   assert.deepEqual(boot.transfer(2).incomplete, [1, 3]);
   assert.equal(boot.events.at(-1)?.kind, "partitions-refilled");
   boot.transfer(1).transfer(3);
-  const { remaining, completed, rows } = boot.refill.report(0);
+  const { remaining, completed, rows } = boot.refill.report([]);
   assert.deepEqual([remaining, completed, rows, boot.refill.skipped], [0, PARTITIONS, 3, []]);
   assert.equal(boot.events.at(-1)?.kind, "refill-completed");
+  const running = boot.refill.report([{ rows: 10, checkedRows: 200 }]);
+  assert.deepEqual(
+    [running.rows, running.checkedRows, refillMarkOf(running)],
+    [13, 200, 213 + PARTITIONS],
+  );
   const result = { without: [], isNewCluster: false, isEmpty: false, hasLogs: true };
   assert.deepEqual(boot.results, [result, result, result, result]);
 });
@@ -322,12 +331,12 @@ test("rule A17: a damaged only row blocks its partition, which is read again unt
   const boot = new Boot().respond("a", [1]).respond("b", []);
   assert.deepEqual(boot.transfer(1, true).incomplete, [1]);
   boot.pass(1_000).transfer(1, true);
-  const { damagedAt, damagedKeys } = boot.refill.report(0);
+  const { damagedAt, damagedKeys } = boot.refill.report([]);
   assert.deepEqual([damagedAt, damagedKeys], [["a"], ["b/k"]]);
   for (let retry = 0; retry < 7; retry++) boot.pass(31_000).transfer(1, true);
   assert.deepEqual([boot.pass(20_000).plans.size, boot.restart().incomplete], [0, [1]]);
   assert.deepEqual(boot.pass(11_000).transfer(1).incomplete, []);
-  assert.deepEqual(boot.refill.report(0).damagedAt, []);
+  assert.deepEqual(boot.refill.report([]).damagedAt, []);
   for (const options of [{ isTrusted: true }, { waitsForDamagedRows: false }]) {
     const other = new Boot(options).respond("a", [1]).respond("b", []);
     assert.deepEqual(other.transfer(1, true).incomplete, []);

@@ -66,6 +66,8 @@ export interface LayoutTransfer {
   readonly waitsFor: NodeId | undefined;
   readonly rows: Count;
   readonly bytes: Count;
+  /** The rows that were read only to check the copy. */
+  readonly checkedRows: Count;
 }
 
 export interface LayoutReport {

@@ -276,7 +276,7 @@ export class ClusterLayout implements Subsystem {
   }
 
   refillReport(): RefillReport {
-    return this.#refill.report(this.#receiver.refillRows);
+    return this.#refill.report(this.#receiver.refillCounts);
   }
 
   /** See `RebalanceLeader.replacements`. Only the leader knows. */

@@ -7,8 +7,8 @@ import type {
   RowReader,
   RowScanner,
   RowWrite,
-  ScanPosition,
 } from "../../storage/engine.ts";
+import type { SliceReader } from "../../storage/key-order-scanner.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { Loading } from "../../storage/row-cache.ts";
 import type { AddressedRecord } from "../../stream/block.ts";
@@ -18,8 +18,10 @@ export interface RowStore
   extends RowReader, RowScanner, Pick<EngineReader, "keyspaces" | "tree" | "hasDamagedRows"> {
   /** Merges records from another owner. When they are durable, all earlier writes are too. */
   storeBlock(rows: readonly AddressedRecord[], done: OnBlockStored): void;
-  /** Starts to load the rows that `scan` would return, if the disk is slow. */
-  loadScan(partition: number, from: ScanPosition | undefined, limit: number): Loading;
+  /** See `keyOrderScanner`. */
+  scanner(partition: number): SliceReader;
+  /** Starts to load the rows that `scanner` would return, if the disk is slow. */
+  loadScan(partition: number, from: string, limit: number): Loading;
   /** Returns undefined if the engine has failed, so that keys could be missing. */
   scanLeaves(...range: Parameters<EngineReader["scanLeaves"]>): LeafSlice | undefined;
   /** Whether the local row is readable and includes everything in a record with this metadata. */

@@ -8,6 +8,7 @@
  *     met           only the stamp, to show that this actor has seen another member
  *     incomplete    a stamped bitmap of the partitions that this actor has not refilled
  *     filled-12     the epoch at which the node had received all rows of partition 12
+ *     cursors       the keys up to which the node has copied the partitions that it is receiving
  *     moved-carts   the end of the move after which bucket carts had no misplaced rows
  *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
  *
@@ -99,8 +100,8 @@ export class SystemRows {
     this.putVital(name, writer.finish(), done);
   }
 
-  /** Writes a row. When it is durable, all earlier writes are durable too. */
-  put(name: string, row: Uint8Array, done: OnCompleted): void {
+  /** Writes or removes a row. When that is durable, all earlier writes are durable too. */
+  put(name: string, row: Uint8Array | undefined, done: OnCompleted): void {
     this.#store.persist({ partition: LAYOUT_PARTITION, key: name as Key, row }, done);
   }
 

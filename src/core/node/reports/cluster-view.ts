@@ -198,6 +198,8 @@ export interface TransferView {
   readonly to: string;
   readonly rows: Count;
   readonly bytes: Count;
+  /** The rows that were read only to check the copy. */
+  readonly checkedRows: Count;
 }
 
 export const EVENT_LEVELS = ["info", "warn", "error"] as const;

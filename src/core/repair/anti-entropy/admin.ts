@@ -79,6 +79,8 @@ export interface RepairReport {
   readonly keysMoved: Count;
   /** The transferred keys that changed nothing on either side. */
   readonly keysUnchanged: Count;
+  /** The keys of differing Merkle leaves that this node has listed in this boot, for any pair. */
+  readonly keysListed: Count;
   /**
    * The result of `list`, in ascending partition order.
    * @maxItems PAIRS_PER_PAGE_MAX
@@ -91,7 +93,7 @@ export interface RepairReport {
 /** The maximum number of pairs in one response. */
 export const PAIRS_PER_PAGE_MAX = 4096;
 
-export function pendingPairCount({ pending }: RepairReport): number {
+export function pendingPairCount({ pending }: Pick<RepairReport, "pending">): number {
   return Object.values(pending).reduce((sum, pairs) => sum + pairs, 0);
 }
 
@@ -106,6 +108,7 @@ export function emptyRepairReport(generation: number): RepairReport {
     etaMs: undefined,
     keysMoved: 0,
     keysUnchanged: 0,
+    keysListed: 0,
     pairStatuses: [],
     next: undefined,
   };

@@ -88,6 +88,7 @@ export class AntiEntropy implements Subsystem {
   #nextId: number;
   /** The round-robin position among the active scans. */
   #scanCursor = 0;
+  #keysListed = 0;
 
   constructor(deps: AntiEntropyDeps) {
     const { config, random, store, effects, pushes, job } = deps;
@@ -236,7 +237,7 @@ export class AntiEntropy implements Subsystem {
   /** Executes an admin command and returns the resulting status. */
   execute(now: Instant, generation: number, command: RepairCommand): RepairReport {
     if (command.kind === "compare") this.requestRepair(now, command.partition);
-    return this.#schedule.report(now, generation, command);
+    return { ...this.#schedule.report(now, generation, command), keysListed: this.#keysListed };
   }
 
   progress(now: Instant): RepairProgress {
@@ -320,7 +321,7 @@ export class AntiEntropy implements Subsystem {
     const { sliceRows } = this.#deps.config;
     this.#deps.job.charge(now, sliceRows);
     const listings = this.#listings();
-    listings[this.#scanCursor++ % listings.length]!.work(sliceRows);
+    this.#keysListed += listings[this.#scanCursor++ % listings.length]!.work(sliceRows);
     this.#responder.onListed(now);
     this.#round?.onListed(now);
     this.#finishRound(now);

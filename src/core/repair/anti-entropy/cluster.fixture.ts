@@ -250,6 +250,10 @@ export class TestReplica implements AntiEntropyStore {
     this.deadlines.defer(this.#cluster.now, { onDeadline: done });
   }
 
+  keyCount(): number {
+    return this.rows.size;
+  }
+
   scanLeaves(
     partition: number,
     leaves: readonly number[],

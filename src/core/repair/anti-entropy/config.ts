@@ -12,7 +12,7 @@ export interface AntiEntropyConfig {
   readonly resendMs: number;
   /** A round ends if the peer does not respond for this long. */
   readonly responseTimeoutMs: number;
-  /** The maximum duration of a round. */
+  /** The maximum duration of a round, and its extension for each million keys of the partition. */
   readonly roundTimeoutMs: number;
   /** Each pair of a partition and a peer is compared about once per interval. */
   readonly intervalMs: number;

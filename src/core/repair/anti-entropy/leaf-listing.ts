@@ -54,9 +54,9 @@ export class LeafListing {
     return this.leaves.every((leaf, index) => leaf === leaves[index]);
   }
 
-  /** Lists the next slice, unless the listing is complete. */
-  work(sliceRows: number): void {
-    if (this.isComplete) return;
+  /** Lists the next slice, unless the listing is complete. Returns the number of its keys. */
+  work(sliceRows: number): number {
+    if (this.isComplete) return 0;
     const leaves = this.leaves.slice(0, Math.ceil(this.#covered / SHARES_PER_LEAF));
     const slice = this.#rows.scanLeaves(this.partition, leaves, this.#position, sliceRows);
     this.#position = slice.next;
@@ -66,6 +66,7 @@ export class LeafListing {
       if (!isAbsent && this.covers(key, this.#covered)) this.states.set(key, digest);
     }
     while (this.states.size > this.#keysMax && this.#covered > 1) this.#dropUpperHalf();
+    return slice.entries.length;
   }
 
   /** Whether the key belongs to one of the first `covered` shares. */

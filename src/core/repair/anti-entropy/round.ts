@@ -69,6 +69,7 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
 
 /** 2^32 divided by the golden ratio, whose multiples spread the first leaves of rounds evenly. */
 const ROTATION_STEP = 0x9e3779b9;
+const KEYS_PER_TIMEOUT = 1_000_000;
 
 type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "syncing";
 
@@ -86,6 +87,7 @@ export class AntiEntropyRound {
   /** Set when the round has ended. */
   result: AntiEntropyResult | undefined = undefined;
   readonly #deps: AntiEntropyRoundDeps;
+  readonly #roundDeadline: Instant;
   #phase: Phase = "roots";
   /** The request that awaits a response, or undefined if the next step is local. */
   #request: AntiEntropyRequest | undefined = undefined;
@@ -109,6 +111,9 @@ export class AntiEntropyRound {
     this.epoch = epoch;
     this.startedAt = now;
     this.#deps = deps;
+    // A listing can walk all keys, so a fixed limit would end every round of a large partition.
+    const timeouts = 1 + Math.floor(deps.store.keyCount(partition) / KEYS_PER_TIMEOUT);
+    this.#roundDeadline = now + timeouts * deps.config.roundTimeoutMs;
     this.#lastResponseAt = now;
     const { hi, lo } = tree.root;
     this.#send(now, {
@@ -187,10 +192,6 @@ export class AntiEntropyRound {
   /** Call this after the local listing has advanced. */
   onListed(now: Instant): void {
     if (this.#phase === "keys" && this.#keys?.isComplete === true) this.#compare(now, this.#keys);
-  }
-
-  get #roundDeadline(): Instant {
-    return this.startedAt + this.#deps.config.roundTimeoutMs;
   }
 
   get #responseDeadline(): Instant {

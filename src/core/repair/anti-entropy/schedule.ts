@@ -69,6 +69,8 @@ interface ScheduledPair extends TrackedPair {
   keysUnchanged: number;
 }
 
+type PairsReport = Omit<RepairReport, "keysListed">;
+
 interface DueEntry {
   readonly at: Instant;
   readonly pair: ScheduledPair;
@@ -274,7 +276,7 @@ export class RepairSchedule {
     return { done, total, waiting, etaMs };
   }
 
-  report(now: Instant, generation: number, command: RepairCommand): RepairReport {
+  report(now: Instant, generation: number, command: RepairCommand): PairsReport {
     const { etaMs } = this.progress(now);
     return buildRepairReport(now, generation, command, {
       pairs: this.#all(),
@@ -364,7 +366,7 @@ function buildRepairReport(
   generation: number,
   command: RepairCommand,
   view: PairsView,
-): RepairReport {
+): PairsReport {
   const pending: Partial<Record<PairState, number>> = {};
   const statuses: PairStatus[] = [];
   let pairs = 0;

@@ -11,6 +11,7 @@ import type { KeyLoader } from "../../storage/row-cache.ts";
 import type { AddressedRecord, BlockRow } from "../../stream/block.ts";
 
 export interface AntiEntropyStore extends Omit<IndexReader, "scanDue">, KeyLoader {
+  keyCount(partition: number): number;
   /** An absent key has the absent digest. */
   digest(partition: number, key: Key): DigestRead;
   /** Returns the encoded record. */

@@ -40,6 +40,16 @@ interface WriteOptions {
   readonly kept?: RowObjects | undefined;
 }
 
+/** How far the build of an index has come. */
+interface BuildPlace {
+  /** The rows of the partitions before this one are all in the index. */
+  readonly partition: number;
+  /** The lower bound of the keys of that partition that the build has yet to read. */
+  readonly from: string;
+  /** The number of rows before that bound. */
+  readonly rows: number;
+}
+
 export const STATES: string = orderedPrefix("0", "tuple", "");
 const PRESENT = Uint8Array.of(1);
 
@@ -47,8 +57,7 @@ export class LocalIndex {
   readonly number: number;
   readonly bucket: string;
   readonly paths: readonly string[];
-  /** The rows of the partitions before this one are all in the index. */
-  nextPartition = 0;
+  place: BuildPlace = { partition: 0, from: "", rows: 0 };
   readonly #entries: string;
   readonly #unindexed: string;
 
@@ -57,12 +66,15 @@ export class LocalIndex {
     if (row === DAMAGED) return undefined;
     const reader = new ByteReader(row);
     const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, actor);
-    const [nextPartition, bucket] = [reader.varint(), reader.binary()];
+    const partition = reader.varint();
+    const [from, rows] =
+      partition < PARTITION_COUNT_MAX ? [reader.binary(), reader.varint()] : ["", 0];
+    const bucket = reader.binary();
     const paths: string[] = [];
     while (reader.remaining > 0 && !reader.failed) paths.push(fromBinary(reader.binary()));
     if (!isOwn || reader.failed) return undefined;
     const index = new LocalIndex(Number(key.slice(STATES.length)), bucket, paths);
-    index.nextPartition = nextPartition;
+    index.place = { partition, from, rows };
     return index;
   }
 
@@ -76,7 +88,7 @@ export class LocalIndex {
   }
 
   get isComplete(): boolean {
-    return this.nextPartition === PARTITION_COUNT_MAX;
+    return this.place.partition === PARTITION_COUNT_MAX;
   }
 
   get stateKey(): Key {
@@ -87,11 +99,15 @@ export class LocalIndex {
     return paths.length === this.paths.length && paths.every((path, at) => path === this.paths[at]);
   }
 
-  stateWrite({ high, low }: ActorId, nextPartition: number): RowWrite {
+  stateWrite({ high, low }: ActorId, { partition, from, rows }: BuildPlace): RowWrite {
     const writer = new ByteWriter();
     writer.u32(high);
     writer.u32(low);
-    writer.varint(nextPartition);
+    writer.varint(partition);
+    if (partition < PARTITION_COUNT_MAX) {
+      writer.binary(from);
+      writer.varint(rows);
+    }
     for (const text of [this.bucket, ...this.paths]) writer.binary(toBinary(text));
     return indexWrite(this.stateKey, writer.finish(), true);
   }

@@ -39,8 +39,8 @@ import {
   INDEX_PARTITION,
   type RowRead,
   type RowWrite,
-  type ScanPosition,
 } from "../../storage/engine.ts";
+import { keyOrderScanner } from "../../storage/key-order-scanner.ts";
 import { recordBytesOf, rowDeadFromMs } from "../../storage/row.ts";
 import { indexWrite, LocalIndex, type RowObjects, STATES } from "./local-index.ts";
 
@@ -62,14 +62,6 @@ export interface LocalIndexesDeps {
   readonly msSinceSkip: () => number;
 }
 
-/** The place in the partition that a build is reading. A restart repeats that partition. */
-interface BuildPlace {
-  readonly index: LocalIndex;
-  readonly kind: "plain" | "tuple";
-  readonly from: ScanPosition | undefined;
-  readonly rows: number;
-}
-
 /** The cost of a step of background work in rows, or the reason why nothing was done. */
 type Work = number | "full" | "idle";
 
@@ -84,6 +76,8 @@ const NO_OBJECTS: RowObjects = [];
 
 /** Few rows, because a scan reads them in full however large they are. */
 const BUILD_ROWS = 8;
+/** A build stores its place after this many rows, so that a restart repeats no more. */
+const SAVED_ROWS: number = 128 * BUILD_ROWS;
 
 export class LocalIndexes implements Subsystem, DeadlineTarget {
   readonly #deps: LocalIndexesDeps;
@@ -95,7 +89,6 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
   #lastNumber = 0;
   /** Set while a full disk keeps the states from following the catalogue. */
   #isOutdated = false;
-  #place: BuildPlace | undefined = undefined;
 
   constructor(deps: LocalIndexesDeps) {
     const { rows, actor } = (this.#deps = deps);
@@ -136,7 +129,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
       const objects = [objectsIn(this.#deps.rows.get(partition, key)), objectsIn(row)] as const;
       const kept = this.#objectsElsewhere(partition, key);
       for (const index of indexes) {
-        const hasOld = partition < index.nextPartition && kept === undefined;
+        const hasOld = partition < index.place.partition && kept === undefined;
         index.addWrites(key, objects, { hasOld, canUseReserve, kept }, (all ??= writes.slice()));
       }
     }
@@ -193,7 +186,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     const lacking: number[] = [];
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       const isLacking = layout.isOwner(self, partition) && mayLackWrites(partition);
-      const isBuilt = index !== undefined && partition < index.nextPartition;
+      const isBuilt = index !== undefined && partition < index.place.partition;
       if (isLacking || !isBuilt || layout.epochOf(partition) > epoch) lacking.push(partition);
     }
     return lacking;
@@ -205,7 +198,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     const bucket = bucketOf(lookup.key);
     const { rows, layout, hasLostKeys } = this.#deps;
     const index = this.#find(bucket, paths);
-    if (index === undefined || partition >= index.nextPartition) return undefined;
+    if (index === undefined || partition >= index.place.partition) return undefined;
     const isUnique = typeof entry === "string";
     const bounds = isUnique ? positionBounds({ from: entry, to: entry + AFTER_ALL }) : entry;
     const limit = isUnique ? 2 ** 20 : CHECKED_POSITIONS_MAX;
@@ -279,7 +272,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     const dropped = this.#all.filter((index) => !wanted.includes(index));
     const removed = [...this.#invalidStates, ...dropped.map(({ stateKey }) => stateKey)];
     const writes = removed.map((key) => indexWrite(key, undefined));
-    for (const index of added) writes.push(index.stateWrite(actor, 0));
+    for (const index of added) writes.push(index.stateWrite(actor, index.place));
     if (writes.length === 0) return true;
     if (!this.#write(writes)) return false;
     this.#invalidStates = [];
@@ -290,11 +283,9 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
   /** Adds the next rows of a bucket to an index. */
   #build(index: LocalIndex): Work {
     const { rows, actor } = this.#deps;
-    const { bucket, nextPartition: partition } = index;
-    const start = { index, kind: "plain", from: undefined, rows: 0 } as const;
-    const place = this.#place?.index === index ? this.#place : start;
-    const { kind, from } = place;
-    const slice = rows.scan(partition, from, BUILD_ROWS, keyspace(bucket, kind));
+    const { bucket, place } = index;
+    const keyspaces = [keyspace(bucket, "plain"), keyspace(bucket, "tuple")];
+    const slice = keyOrderScanner(rows, place.partition, keyspaces)(place.from, BUILD_ROWS);
     // The engine has failed, and the node is stopping.
     if (slice.hasGap) return "full";
     const writes: RowWrite[] = [];
@@ -303,14 +294,13 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     };
     for (const { key, row } of slice.entries) add(key, objectsIn(row));
     for (const key of slice.damaged ?? []) add(key, DAMAGED);
-    const isDone = slice.next === undefined && kind === "tuple";
-    const next = isDone ? this.#partitionAfter(partition, bucket) : partition;
-    if (isDone) writes.push(index.stateWrite(actor, next));
+    const next =
+      slice.next === undefined
+        ? { partition: this.#partitionAfter(place.partition, bucket), from: "", rows: 0 }
+        : { ...place, from: String(slice.next), rows: place.rows + BUILD_ROWS };
+    if (next.rows % SAVED_ROWS === 0) writes.push(index.stateWrite(actor, next));
     if (writes.length > 0 && !this.#write(writes)) return "full";
-    index.nextPartition = next;
-    const read = { index, from: slice.next, rows: place.rows + slice.entries.length };
-    const rest = { ...read, kind: slice.next === undefined ? "tuple" : kind } as const;
-    this.#place = isDone ? undefined : rest;
+    index.place = next;
     const bytes = slice.entries.reduce((sum, { row }) => sum + row.length, 0);
     return 1 + slice.entries.length + (bytes * SLICE_ROWS) / SLICE_BYTES;
   }
@@ -356,25 +346,25 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
 
   #progressOf(index: LocalIndex): number {
     if (index.isComplete) return COMPLETE;
-    let [done, all] = [this.#place?.index === index ? this.#place.rows : 0, 1];
+    let [done, all] = [index.place.rows, 1];
     for (let partition = 0; partition < this.#deps.layout().partitionCount; partition++) {
       const count = this.#rowCount(partition, index.bucket);
       all += count;
-      if (partition < index.nextPartition) done += count;
+      if (partition < index.place.partition) done += count;
     }
     return Math.min(COMPLETE - 1, Math.floor((COMPLETE * done) / all));
   }
 
-  #rowsToBuild({ bucket, nextPartition }: LocalIndex): number {
+  #rowsToBuild({ bucket, place }: LocalIndex): number {
     const { partitionCount } = this.#deps.layout();
     let count = 0;
-    for (let at = nextPartition; at < partitionCount; at++) count += this.#rowCount(at, bucket);
+    for (let at = place.partition; at < partitionCount; at++) count += this.#rowCount(at, bucket);
     return count;
   }
 
   #rowCount(partition: number, bucket: string): number {
     const totals = this.#deps.rows.keyspaces(partition);
-    const countOf = (kind: BuildPlace["kind"]): number =>
+    const countOf = (kind: "plain" | "tuple"): number =>
       totals.get(keyspace(bucket, kind))?.keys ?? 0;
     return countOf("plain") + countOf("tuple");
   }

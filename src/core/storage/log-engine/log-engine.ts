@@ -40,6 +40,7 @@ import type { MerkleTree } from "../merkle-tree.ts";
 import { NOT_CACHED, RowCache } from "../row-cache.ts";
 import { isDeadRow } from "../row.ts";
 import { isDamagedSummary, isIndexed, leafFilter } from "../row-index.ts";
+import { rangesOf, readRanges } from "../key-order-scanner.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import {
@@ -243,16 +244,13 @@ export class LogEngine implements Engine {
     return this.#loadRows(partition, found, token);
   }
 
-  loadScan(
-    partition: number,
-    from: ScanPosition | undefined,
-    limit: number,
-    token: number,
-  ): boolean {
-    const { keys } = this.#index;
-    const numbers: number[] = [];
-    keys.walk(partition, from ?? FIRST_POSITION, limit, numbers);
-    const found = numbers.map((number) => [keys.keyOf(number), number] as const);
+  loadScan(partition: number, from: string, limit: number, token: number): boolean {
+    const found = readRanges(
+      rangesOf(this.keyspaces(partition).keys()),
+      from,
+      limit,
+      (keys, left) => this.#index.keys.keyspaces.range(partition, keys.from, keys.to, false, left),
+    );
     return this.#loadRows(partition, found, token);
   }
 

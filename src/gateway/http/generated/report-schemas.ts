@@ -72,6 +72,7 @@ const RefillReport = v.object({
   remaining: v.number(),
   completed: v.number(),
   rows: v.number(),
+  checkedRows: v.number(),
   waitsFor: rules.list(v.string()),
   damagedAt: rules.list(v.string()),
   damagedKeys: rules.list(v.string()),
@@ -389,6 +390,7 @@ const TransferView = v.object({
   to: v.string(),
   rows: rules.COUNT,
   bytes: rules.COUNT,
+  checkedRows: rules.COUNT,
 });
 
 const ChangeProgress = v.object({

@@ -69,6 +69,7 @@ const SEEK_ENTRIES = 16;
 const NEXT_CHUNK_ROWS = 1 / 4;
 
 export class OrderedEngine implements Engine {
+  readonly spansKeyspaces = true;
   readonly keepsOnlyKeys = true;
   readonly store: OrderedStore;
   readonly #events: EngineEvents;
@@ -187,14 +188,8 @@ export class OrderedEngine implements Engine {
     return loading !== undefined;
   }
 
-  loadScan(
-    partition: number,
-    from: ScanPosition | undefined,
-    limit: number,
-    token: number,
-  ): boolean {
-    const bounds = { from: String(from ?? ""), to: KEYS_END };
-    return this.loadRange({ partition, ...bounds, isReverse: false, limit }, token);
+  loadScan(partition: number, from: string, limit: number, token: number): boolean {
+    return this.loadRange({ partition, from, to: KEYS_END, isReverse: false, limit }, token);
   }
 
   write(writes: readonly RowWrite[], token: number): boolean {

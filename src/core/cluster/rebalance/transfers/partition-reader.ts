@@ -2,10 +2,8 @@
 import type { BackgroundJob } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import {
-  NO_CURSOR,
   type PageLimits,
   type PageRequest,
-  positionOf,
   readRowPage,
   type RowPage,
 } from "../../../storage/page-reader.ts";
@@ -13,22 +11,23 @@ import { LOAD_POLL_MS, type Loading } from "../../../storage/row-cache.ts";
 import type { RowStore } from "../row-store.ts";
 
 export interface PartitionReaderDeps {
-  readonly rows: Pick<RowStore, "scan"> & Partial<Pick<RowStore, "loadScan">>;
+  readonly rows: Pick<RowStore, "scanner"> & Partial<Pick<RowStore, "loadScan">>;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
 }
 
 export class PartitionReader {
   readonly #deps: PartitionReaderDeps;
+  readonly #partition: number;
   #request: Omit<PageRequest, "limits">;
   #loading: Loading | undefined = undefined;
   /** The mean size of the rows in the previous page. */
   #rowBytes = 1;
   #pollAt: Instant = 0;
 
-  /** With a cursor from another boot, the reader starts at the first row. */
-  constructor(deps: PartitionReaderDeps, request: Omit<PageRequest, "limits">) {
+  constructor(deps: PartitionReaderDeps, partition: number, request: Omit<PageRequest, "limits">) {
     this.#deps = deps;
-    this.#request = positionOf(request) === undefined ? { ...request, cursor: NO_CURSOR } : request;
+    this.#partition = partition;
+    this.#request = request;
   }
 
   get readyAt(): Instant {
@@ -40,12 +39,14 @@ export class PartitionReader {
     const { rows, job } = this.#deps;
     const request = this.#request;
     this.#loading ??= rows.loadScan?.(
-      request.partition,
-      positionOf(request),
+      this.#partition,
+      request.cursor,
       Math.min(limits.rows, Math.ceil(limits.bytes / this.#rowBytes)),
     );
     const page =
-      this.#loading?.isDone === false ? "loading" : readRowPage(rows, { ...request, limits });
+      this.#loading?.isDone === false
+        ? "loading"
+        : readRowPage(rows.scanner(this.#partition), { ...request, limits });
     if (typeof page === "string") {
       this.#pollAt = now + LOAD_POLL_MS;
       return "later";

@@ -1,21 +1,28 @@
 /** The subject of a transfer's stream: a partition, and the part of it that the receiver wants. */
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
+import type { Key } from "../../../model/keys/key.ts";
 import { LEAVES } from "../../../storage/merkle-shape.ts";
-import type { MerkleTree } from "../../../storage/merkle-tree.ts";
+import { keyHash, type MerkleTree } from "../../../storage/merkle-tree.ts";
 import type { StreamSubject } from "../../../stream/messages.ts";
 
-const PARTS = ["all", "differences", "leaves"] as const;
+const PARTS = ["all", "differences", "keys"] as const;
+/** A receiver that lacks more keys than this asks for all rows. */
+export const WANTED_KEYS_MAX = 65_536;
 
 export interface PartitionSubject {
   readonly partition: number;
   readonly epoch: number;
   /**
    * `all`: every row. `differences`: the metadata of the rows in the Merkle leaves that differ from
-   * the receiver's. `leaves`: the rows of some leaves.
+   * the receiver's. `keys`: the rows of the keys with some hashes.
    */
   readonly part: (typeof PARTS)[number];
-  /** The receiver's `summarize` for `differences`, or the numbers of the leaves. */
+  /** The receiver's `summarize` for `differences`, or the `wantedHashOf` each key. */
   readonly numbers: readonly number[];
+}
+
+export function wantedHashOf(key: Key): number {
+  return keyHash(key).first >>> 0;
 }
 
 export function encodeSubject(subject: PartitionSubject): StreamSubject {
@@ -31,8 +38,9 @@ export function decodeSubject(bytes: Uint8Array): PartitionSubject | undefined {
   const reader = new ByteReader(bytes);
   const [partition, epoch, part] = [reader.u16(), reader.varint(), PARTS[reader.u8()]];
   const numbers: number[] = [];
-  while (reader.remaining > 0 && numbers.length < 2 * LEAVES) numbers.push(reader.u32());
-  if (part === "differences" && (numbers.length === 0 || numbers.length % 2 > 0)) return undefined;
+  while (reader.remaining > 0 && numbers.length < WANTED_KEYS_MAX) numbers.push(reader.u32());
+  const isSummary = numbers.length > 0 && numbers.length <= 2 * LEAVES && numbers.length % 2 === 0;
+  if (part === "differences" && !isSummary) return undefined;
   return reader.finished && part !== undefined ? { partition, epoch, part, numbers } : undefined;
 }
 

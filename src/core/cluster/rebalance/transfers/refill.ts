@@ -66,12 +66,19 @@ export interface RefillReport {
   readonly completed: number;
   /** Number of rows received for those partitions, and for the ones in progress. */
   readonly rows: number;
+  /** Number of rows that were read only to check the copies in progress. */
+  readonly checkedRows: number;
   /** Replicas whose response the refill is waiting for. */
   readonly waitsFor: readonly string[];
   /** Replicas on which the only row of a key is damaged, which blocks the refill. */
   readonly damagedAt: readonly string[];
   /** The first few of those keys, as `bucket/key`. Keys may be secrets, so never log them. */
   readonly damagedKeys: readonly string[];
+}
+
+/** Returns a number that changes whenever a refill makes progress. */
+export function refillMarkOf({ completed, rows, checkedRows }: RefillReport): number {
+  return completed + rows + checkedRows;
 }
 
 interface PeerInventory {
@@ -163,7 +170,7 @@ export class Refill {
     this.#timer.start(now);
   }
 
-  report(rowsInProgress: number): RefillReport {
+  report(running: readonly Pick<Transfer, "rows" | "checkedRows">[]): RefillReport {
     const remaining = this.#remaining;
     const waitsFor = [...this.#waitsFor];
     // The first retry normally succeeds, because a later source has supplied the row.
@@ -173,7 +180,9 @@ export class Refill {
       .flatMap((each) => each.damagedKeys)
       .slice(0, REPORTED_KEYS_MAX)
       .map((key) => fromBinary(key.slice(0, REPORTED_KEY_BYTES_MAX)));
-    const progress = { remaining, completed: this.#completed, rows: this.#rows + rowsInProgress };
+    const rows = running.reduce((sum, each) => sum + each.rows, this.#rows);
+    const checkedRows = running.reduce((sum, each) => sum + each.checkedRows, 0);
+    const progress = { remaining, completed: this.#completed, rows, checkedRows };
     return { ...progress, waitsFor, damagedAt, damagedKeys };
   }
 

@@ -13,6 +13,8 @@ import type { Instant } from "../../../base/instant.ts";
 import { TRANSFERRING } from "../../../model/ring/changes/layout-change.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/node-id.ts";
+import { NO_CURSOR } from "../../../storage/page-reader.ts";
+import { CopyCursors } from "./copy-cursors.ts";
 import { Transfer, type TransferDeps } from "./transfer.ts";
 import type { FenceResponse } from "../messages.ts";
 import type { PartTimer, RebalanceDeps } from "../rebalance-deps.ts";
@@ -39,6 +41,7 @@ export interface TransferReport {
   readonly waitsFor: NodeId | undefined;
   readonly rows: number;
   readonly bytes: number;
+  readonly checkedRows: number;
 }
 
 /** A pull of stale rows, and the callback for when all of them are durable. */
@@ -73,6 +76,7 @@ export class TransferReceiver {
   /** Offers that are waiting to start. One whose pull failed is queued behind the others. */
   readonly #offers: Map<number, Offer> = new Map();
   readonly #refills: Map<number, RefillTransfer> = new Map();
+  readonly #cursors: CopyCursors;
   #waiting: readonly number[] = [];
   #startAt: Instant = NEVER;
   #pausedAt: Instant = NEVER;
@@ -82,6 +86,7 @@ export class TransferReceiver {
   constructor(deps: TransferReceiverDeps, layout: Layout, firstId: number) {
     this.#deps = deps;
     this.#timer = deps.createTimer(this);
+    this.#cursors = new CopyCursors(deps.systemRows);
     this.#layout = layout;
     this.#lastId = firstId;
   }
@@ -95,15 +100,17 @@ export class TransferReceiver {
     return this.#refills.size > 0 || (this.#transfers.size > 0 && !this.#isPaused);
   }
 
-  /** The number of rows that the running transfers of a refill have received. */
-  get refillRows(): number {
-    return [...this.#refills.values()].reduce((sum, { transfer }) => sum + transfer.rows, 0);
+  /** The counts of the running transfers of a refill. */
+  get refillCounts(): readonly Pick<Transfer, "rows" | "checkedRows">[] {
+    return [...this.#refills.values()].map(({ transfer }) => transfer);
   }
 
   report(): readonly TransferReport[] {
-    return [...this.#transfers.values()].map(({ partition, waitsFor, rows, bytes }) => {
-      return { partition, waitsFor, rows, bytes };
-    });
+    return [...this.#transfers.values()].map(
+      ({ partition, waitsFor, rows, bytes, checkedRows }) => {
+        return { partition, waitsFor, rows, bytes, checkedRows };
+      },
+    );
   }
 
   get nextDeadline(): Instant {
@@ -113,6 +120,7 @@ export class TransferReceiver {
   }
 
   start(now: Instant): void {
+    this.#cursors.load();
     this.onLayout(now, this.#layout);
     this.#timer.start(now);
   }
@@ -120,6 +128,7 @@ export class TransferReceiver {
   onLayout(now: Instant, layout: Layout): void {
     this.#layout = layout;
     this.#countPause(now);
+    this.#cursors.onLayout(layout);
     for (const transfer of this.#all()) {
       if (layout.epochOf(transfer.partition) !== transfer.epoch) this.#drop(transfer);
     }
@@ -302,7 +311,16 @@ export class TransferReceiver {
     const isPaused = (): boolean => this.#isPaused && this.#transfers.get(partition) === transfer;
     const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, isEmpty };
     const onStreamEnded = (at: Instant): void => this.#timer.update(at);
-    const transfer = new Transfer(now, { ...this.#deps, ...own, isPaused, onStreamEnded });
+    const cursor = this.#cursors.get(partition);
+    const saveCursor = (next: string): void => this.#cursors.set(partition, epoch, next);
+    const transfer = new Transfer(now, {
+      ...this.#deps,
+      ...own,
+      cursor,
+      saveCursor,
+      isPaused,
+      onStreamEnded,
+    });
     return transfer;
   }
 
@@ -325,7 +343,8 @@ export class TransferReceiver {
     if (!transfer.isComplete) return;
     transfer.store();
     this.#deps.job.charge(now, COMPLETION_COST_ROWS);
-    const { partition } = transfer;
+    const { partition, epoch } = transfer;
+    this.#cursors.set(partition, epoch, NO_CURSOR);
     const pull = this.#pulls.get(partition);
     if (pull?.transfer === transfer) return this.#finishPull(now, pull);
     const refill = this.#refills.get(partition);

@@ -8,7 +8,7 @@ import { planLayout } from "../../../model/ring/placement/placement.ts";
 import { keyHash, MerkleTree } from "../../../storage/merkle-tree.ts";
 import { NO_CURSOR } from "../../../storage/page-reader.ts";
 import { type BlockSource, limitsOf, type SourceBlock } from "../../../stream/stream-sender.ts";
-import { summarize } from "./partition-subject.ts";
+import { summarize, wantedHashOf } from "./partition-subject.ts";
 import { TransferSender, type TransferSenderDeps } from "./transfer-sender.ts";
 
 const A = nodeId("a");
@@ -21,6 +21,7 @@ const LAYOUT = planLayout(balancedPlacement, {
 });
 const ALL = { partition: 3, epoch: 1, part: "all", numbers: [] } as const;
 const KEY = keyOf("b", "k");
+const NEXT = "b/l";
 const ROW = new Uint8Array(100);
 const TREE = new MerkleTree();
 TREE.update(keyHash(KEY), { high: 0, low: 0 }, { high: 1, low: 2 });
@@ -28,8 +29,8 @@ TREE.update(keyHash(KEY), { high: 0, low: 0 }, { high: 1, low: 2 });
 type Rows = TransferSenderDeps["rows"];
 const DAMAGED_ROWS: Partial<Rows> = {
   hasDamagedRows: () => true,
-  scan: (_, from) =>
-    from ? { entries: [], next: undefined } : { entries: [], damaged: [KEY], next: 1 },
+  scanner: () => (from) =>
+    from ? { entries: [], next: undefined } : { entries: [], damaged: [KEY], next: NEXT },
 };
 
 /** The partition has two blocks. The first has one row, and the second is empty. */
@@ -39,8 +40,8 @@ function createSender(
 ): TransferSender {
   assert.ok(LAYOUT instanceof Layout);
   const rows: Rows = {
-    scan: (_, from) =>
-      from ? { entries: [], next: undefined } : { entries: [{ key: KEY, row: ROW }], next: 1 },
+    scanner: () => (from) =>
+      from ? { entries: [], next: undefined } : { entries: [{ key: KEY, row: ROW }], next: NEXT },
     get: () => ROW,
     scanLeaves: () => ({ entries: [{ key: KEY, digest: { high: 1, low: 2 } }], next: undefined }),
     loadScan: () => ({ isDone: true }),
@@ -82,12 +83,36 @@ test("transfer sender: a partition counts as sent only if no block lacked rows",
   }
 });
 
-test("transfer sender: rejects another epoch, and starts again after its restart", () => {
+test("transfer sender: rejects another epoch, and continues at a cursor after its restart", () => {
   const sender = createSender();
   const { next } = read(sender.open(ALL, NO_CURSOR));
   assert.equal(sender.open({ ...ALL, epoch: 2 }, next).read(0, limitsOf(64)), "rejected");
   assert.equal(read(sender.open(ALL, next)).rows.length, 0);
-  assert.equal(read(createSender({}, { boot: 2 }).open(ALL, next)).rows.length, 1);
+  assert.equal(read(createSender({}, { boot: 2 }).open(ALL, next)).rows.length, 0);
+});
+
+test("transfer sender: a listing of leaves continues only at a cursor of its own boot", () => {
+  const subject = { ...ALL, part: "differences", numbers: [0, 0] } as const;
+  const positions: unknown[] = [];
+  const scanLeaves: Rows["scanLeaves"] = (_partition, _leaves, from) => {
+    positions.push(from);
+    return { entries: [{ key: KEY, digest: { high: 1, low: 2 } }], next: 7 };
+  };
+  const readAt = (boot: number, cursor: string): string =>
+    read(createSender({ scanLeaves }, { boot }).open(subject, cursor)).next;
+  const cursor = readAt(1, NEXT);
+  assert.ok(cursor < keyOf("-", "\0"), "a scan in key order starts again at this cursor");
+  readAt(1, cursor);
+  readAt(2, cursor);
+  assert.deepEqual(positions, [undefined, 7, undefined]);
+});
+
+test("transfer sender: sends only the wanted keys, and counts the others as read", () => {
+  const blockFor = (hash: number): SourceBlock =>
+    read(createSender().open({ ...ALL, part: "keys", numbers: [hash] }, NO_CURSOR));
+  assert.equal(blockFor(wantedHashOf(KEY)).rows.length, 1);
+  const { rows, readRows } = blockFor(wantedHashOf(KEY) + 1);
+  assert.deepEqual([rows.length, readRows], [0, 1]);
 });
 
 test("transfer sender: reads nothing where the trees agree, unless a row is damaged", () => {
@@ -96,8 +121,8 @@ test("transfer sender: reads nothing where the trees agree, unless a row is dama
     return read(createSender(rows).open(subject, NO_CURSOR)).rows.map(({ key }) => key);
   };
   const never = (): never => assert.fail("the sender reads rows");
-  assert.deepEqual(keysFor(TREE, { scan: never, scanLeaves: never }), []);
-  assert.deepEqual(keysFor(new MerkleTree(), { scan: never }), [KEY]);
+  assert.deepEqual(keysFor(TREE, { scanner: never, scanLeaves: never }), []);
+  assert.deepEqual(keysFor(new MerkleTree(), { scanner: never }), [KEY]);
   assert.deepEqual(keysFor(TREE, DAMAGED_ROWS), [KEY]);
 });
 
@@ -110,7 +135,9 @@ test("transfer sender: waits until a slow disk has loaded the block", () => {
 });
 
 test("transfer sender: the backlog grows while writers keep a scan from ending", () => {
-  const sender = createSender({ scan: () => ({ entries: [{ key: KEY, row: ROW }], next: 1 }) });
+  const sender = createSender({
+    scanner: () => () => ({ entries: [{ key: KEY, row: ROW }], next: NEXT }),
+  });
   const source = sender.open(ALL, NO_CURSOR);
   for (let i = 0; i <= 20_000; i++) read(source);
   assert.equal(sender.backlog, 1);

@@ -12,13 +12,15 @@ import { recordMetadata } from "../../../model/causality/record-metadata.ts";
 import type { Key } from "../../../model/keys/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/node-id.ts";
-import { DAMAGED, type RowEntry, type RowScanner } from "../../../storage/engine.ts";
+import { DAMAGED, type RowEntry } from "../../../storage/engine.ts";
+import type { SliceReader } from "../../../storage/key-order-scanner.ts";
+import { formatPosition, parsePosition } from "../../../storage/keyspace-scanner.ts";
 import { NO_CURSOR, type PageLimits, type RowFilter } from "../../../storage/page-reader.ts";
 import { leafFilter } from "../../../storage/row-index.ts";
 import { recordBytesOf } from "../../../storage/row.ts";
 import type { BlockSource } from "../../../stream/stream-sender.ts";
 import { PartitionReader } from "./partition-reader.ts";
-import { differingLeaves, type PartitionSubject } from "./partition-subject.ts";
+import { differingLeaves, type PartitionSubject, wantedHashOf } from "./partition-subject.ts";
 import type { RowStore } from "../row-store.ts";
 
 export interface TransferSenderDeps {
@@ -27,7 +29,7 @@ export interface TransferSenderDeps {
   readonly onBacklog: () => void;
   readonly rows: Pick<
     RowStore,
-    "get" | "scan" | "loadScan" | "scanLeaves" | "tree" | "keyspaces" | "hasDamagedRows"
+    "get" | "scanner" | "loadScan" | "scanLeaves" | "tree" | "keyspaces" | "hasDamagedRows"
   >;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
   /** A number that differs between the boots of this node. */
@@ -92,11 +94,11 @@ export class TransferSender {
       const isLast = next === NO_CURSOR;
       if (damaged.length > 0) this.#deps.onDamagedRow(now);
       isIncomplete ||= damaged.length > 0;
-      if (isLast && !isIncomplete && cursor === NO_CURSOR && part !== "leaves") {
+      if (isLast && !isIncomplete && cursor === NO_CURSOR && part !== "keys") {
         this.#sentEpochs.set(partition, epoch);
       }
       const rows = records.concat(damaged.map((key) => ({ key, record: EMPTY_BYTES })));
-      return { rows, next, isLast, isIncomplete };
+      return { rows, readRows: page.rows, next, isLast, isIncomplete };
     };
     const onClosed = (): void => {
       this.#backlogs.delete(read);
@@ -121,21 +123,23 @@ export class TransferSender {
     { partition, part, numbers }: PartitionSubject,
     cursor: string,
   ): Pick<PartitionReader, "read" | "readyAt"> {
-    const { rows, job, boot } = this.#deps;
-    const leaves =
-      part === "differences" ? differingLeaves(rows.tree(partition), numbers) : numbers;
-    const request = { boot, partition, cursor, filter: filterOf(part, leaves) };
+    const { rows, job } = this.#deps;
+    const leaves = part === "differences" ? differingLeaves(rows.tree(partition), numbers) : [];
+    const request = { cursor, recordOf: filterOf(part, part === "keys" ? numbers : leaves) };
     // A damaged row must be reported, although it may be in none of these leaves.
     if (
       part !== "differences" ||
       leaves.length > LISTED_LEAVES_MAX ||
       rows.hasDamagedRows(partition)
     ) {
-      return new PartitionReader(this.#deps, request);
+      return new PartitionReader(this.#deps, partition, request);
     }
-    // The cursor of a listing is valid only for the same leaves.
-    const listing = { ...request, boot: boot + 1 + (hash32OfString(leaves.join(), 0) >>> 0) };
-    const reader = new PartitionReader({ rows: this.#leafScanner(leaves), job }, listing);
+    const listing = this.#leafScanner(partition, leaves);
+    const reader = new PartitionReader(
+      { rows: { scanner: () => listing }, job },
+      partition,
+      request,
+    );
     return {
       get readyAt(): Instant {
         return reader.readyAt;
@@ -147,33 +151,38 @@ export class TransferSender {
     };
   }
 
-  #leafScanner(leaves: readonly number[]): RowScanner {
-    const { rows } = this.#deps;
-    return {
-      scan: (partition, from, limit) => {
-        const entries: RowEntry[] = [];
-        const damaged: Key[] = [];
-        if (leaves.length === 0) return { entries, next: undefined };
-        const listed = rows.scanLeaves(partition, leaves, from, limit);
-        if (listed === undefined) return { entries, next: undefined, hasGap: true };
-        for (const { key } of listed.entries) {
-          const row = rows.get(partition, key);
-          if (row === DAMAGED) damaged.push(key);
-          else if (row !== undefined) entries.push({ key, row });
-        }
-        return { entries, damaged, next: listed.next };
-      },
+  /**
+   * A position is valid only for the same boot and leaves, and any other starts the listing again.
+   * Its tag sorts before all keys, so a scan in key order starts again too.
+   */
+  #leafScanner(partition: number, leaves: readonly number[]): SliceReader {
+    const { rows, boot } = this.#deps;
+    const tag = `!${boot} ${hash32OfString(leaves.join(), 0)} `;
+    return (cursor, limit) => {
+      const entries: RowEntry[] = [];
+      const damaged: Key[] = [];
+      if (leaves.length === 0) return { entries, next: undefined };
+      const from = cursor.startsWith(tag) ? parsePosition(cursor.slice(tag.length)) : undefined;
+      const listed = rows.scanLeaves(partition, leaves, from, limit);
+      if (listed === undefined) return { entries, next: undefined, hasGap: true };
+      for (const { key } of listed.entries) {
+        const row = rows.get(partition, key);
+        if (row === DAMAGED) damaged.push(key);
+        else if (row !== undefined) entries.push({ key, row });
+      }
+      const next = listed.next === undefined ? undefined : tag + formatPosition(listed.next);
+      return { entries, damaged, next };
     };
   }
 }
 
-function filterOf(part: PartitionSubject["part"], leaves: readonly number[]): RowFilter {
-  if (part === "all") return { recordOf: recordBytesOf };
-  const isWanted = leafFilter(leaves);
-  return {
-    recordOf: (row, key) => {
-      if (!isWanted(key)) return undefined;
-      return part === "leaves" ? recordBytesOf(row) : recordMetadata(recordBytesOf(row));
-    },
-  };
+/** `wanted` has the hashes of keys, or else the differing leaves. */
+function filterOf(part: PartitionSubject["part"], wanted: readonly number[]): RowFilter {
+  if (part === "all") return recordBytesOf;
+  if (part === "keys") {
+    const hashes = new Set(wanted);
+    return (row, key) => (hashes.has(wantedHashOf(key)) ? recordBytesOf(row) : undefined);
+  }
+  const isWanted = leafFilter(wanted);
+  return (row, key) => (isWanted(key) ? recordMetadata(recordBytesOf(row)) : undefined);
 }

@@ -14,23 +14,29 @@
  * does not repeat a finished transfer.
  *
  * Only the first source of an empty partition sends all of its rows. Any other sends the metadata
- * of the Merkle leaves that differ, and then the leaves in which this node lacks something. At the
- * end, this node reads its copy back, and fetches the leaves of any damaged rows again. See
+ * of the Merkle leaves that differ, and then the rows that this node lacks. An interrupted copy
+ * continues at its cursor, and is then compared in the same way. At the end, this node reads its
+ * copy back, and fetches any damaged rows again. See
  * docs/internals/rebalancing.md#copying-and-verifying.
  */
 import type { BackgroundJob } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { Key } from "../../../model/keys/key.ts";
 import type { NodeId } from "../../../model/node-id.ts";
-import { keyHash, leafOf } from "../../../storage/merkle-tree.ts";
 import { LEAVES } from "../../../storage/merkle-shape.ts";
 import { NO_CURSOR } from "../../../storage/page-reader.ts";
 import { type AddressedRecord, type Block, sizeOfRows } from "../../../stream/block.ts";
-import type { OnBlockStored } from "../../../stream/stream-receiver.ts";
+import type { BlockSink, OnBlockStored } from "../../../stream/stream-receiver.ts";
 import { limitsOf } from "../../../stream/stream-sender.ts";
 import type { IncomingStream, Streams } from "../../../stream/streams.ts";
 import { PartitionReader } from "./partition-reader.ts";
-import { encodeSubject, type PartitionSubject, summarize } from "./partition-subject.ts";
+import {
+  encodeSubject,
+  type PartitionSubject,
+  summarize,
+  WANTED_KEYS_MAX,
+  wantedHashOf,
+} from "./partition-subject.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 import type { QuorumOverlap, TransferSources } from "./transfer-sources.ts";
 
@@ -45,6 +51,9 @@ export interface TransferDeps extends RebalanceDeps {
   readonly sources: TransferSources;
   /** Whether this node is expected to lack most of the rows. */
   readonly isEmpty: boolean;
+  /** The cursor of an interrupted copy of all rows, or `NO_CURSOR`. */
+  readonly cursor: string;
+  readonly saveCursor: (cursor: string) => void;
   readonly streams: Pick<Streams, "open" | "blockBytes">;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
   readonly isPaused: () => boolean;
@@ -69,11 +78,16 @@ export class Transfer {
   readonly #skipped: NodeId[] = [];
   #usesFallbacks = false;
   #stream: IncomingStream | undefined = undefined;
-  /** The leaves in which the current source has something that this node lacks. */
-  #missingLeaves: readonly number[] = [];
+  /** Whether all rows from `#cursor` on have yet to be copied. */
+  #needsCopy: boolean;
+  #cursor: string;
+  /** The hashes of the keys that the open stream has so far shown this node to lack. */
+  #missing: Set<number> = new Set();
+  /** The result of the comparison with the current source. */
+  #wanted: ReadonlySet<number> = new Set();
   /** Reads the local copy once all sources have been read. It is undefined after that. */
   #readBack: PartitionReader | undefined;
-  readonly #damagedLeaves: Set<number> = new Set();
+  readonly #damagedHashes: Set<number> = new Set();
   #requestAt: Instant;
   /** The sources that have a damaged row for a key that this node had no row for at the time. */
   readonly damagedAt: Set<NodeId> = new Set();
@@ -81,6 +95,8 @@ export class Transfer {
   readonly damagedKeys: Set<Key> = new Set();
   rows = 0;
   bytes = 0;
+  /** The rows that a source or this node has read only to check the copy. */
+  checkedRows = 0;
 
   constructor(now: Instant, deps: TransferDeps) {
     this.id = deps.id;
@@ -89,8 +105,10 @@ export class Transfer {
     this.sources = deps.sources;
     this.startedAt = now;
     this.#deps = deps;
-    const scan = { boot: 0, partition: deps.partition, cursor: NO_CURSOR };
-    this.#readBack = new PartitionReader(deps, { ...scan, filter: { recordOf: () => undefined } });
+    this.#cursor = deps.cursor;
+    this.#needsCopy = deps.isEmpty || deps.cursor !== NO_CURSOR;
+    const scan = { cursor: NO_CURSOR, recordOf: () => undefined };
+    this.#readBack = new PartitionReader(deps, deps.partition, scan);
     this.#requestAt = now;
     this.#fenced = new Set(deps.before.includes(deps.self) ? [deps.self] : []);
   }
@@ -143,6 +161,7 @@ export class Transfer {
   closeStream(): void {
     this.#stream?.close();
     this.#stream = undefined;
+    this.#missing = new Set();
   }
 
   /** The node that the transfer is waiting for, if any. */
@@ -157,6 +176,12 @@ export class Transfer {
     this.#requestAt = now + this.#deps.config.repeatMs;
     if (this.#state === "fencing") return this.#requestFences(now);
     this.#skipDownSource(now);
+    if (this.#cursor !== NO_CURSOR) this.#deps.saveCursor(this.#cursor);
+    if (this.#missing.size > WANTED_KEYS_MAX) {
+      // The rest of the comparison could not change its result.
+      this.#needsCopy = true;
+      this.closeStream();
+    }
     if (this.#remaining.length > 0) this.#stream ??= this.#openStream(now);
   }
 
@@ -167,10 +192,11 @@ export class Transfer {
   }
 
   #nextSubject(source: NodeId): PartitionSubject {
-    const { partition, epoch, rows, isEmpty } = this.#deps;
-    const leaves = this.#read.includes(source) ? [...this.#damagedLeaves] : this.#missingLeaves;
-    if (leaves.length > 0) return { partition, epoch, part: "leaves", numbers: leaves };
-    if (isEmpty && this.#read.length === 0) return { partition, epoch, part: "all", numbers: [] };
+    const { partition, epoch, rows } = this.#deps;
+    const keys = this.#read.includes(source) ? this.#damagedHashes : this.#wanted;
+    const isCopy = this.#needsCopy || keys.size > WANTED_KEYS_MAX;
+    if (isCopy) return { partition, epoch, part: "all", numbers: [] };
+    if (keys.size > 0) return { partition, epoch, part: "keys", numbers: [...keys] };
     const tree = rows.tree(partition);
     const numbers = summarize(tree, Math.min(LEAVES, 1 + 2 * tree.leaves.used().length));
     return { partition, epoch, part: "differences", numbers };
@@ -180,24 +206,26 @@ export class Transfer {
     const { streams, job, config, isPaused, onStreamEnded } = this.#deps;
     const source = this.#remaining[0]!;
     const subject = this.#nextSubject(source);
-    const missing = subject.part === "differences" ? new Set<number>() : undefined;
-    return streams.open(now, source, encodeSubject(subject), {
+    const { part } = subject;
+    const from = part === "all" ? this.#cursor : NO_CURSOR;
+    const sink: BlockSink = {
       readyAt: () => (isPaused() ? Number.POSITIVE_INFINITY : job.readyAt),
-      store: (at, block, done) => this.#storeBlock(at, block, missing, done),
+      store: (at, block, done) => this.#storeBlock(at, block, part, done),
       onEnd: (at, result) => {
-        this.#stream = undefined;
         this.#requestAt = result === "complete" ? at : at + config.repeatMs;
-        if (result === "complete") this.#onRead(source, [...(missing ?? [])]);
+        if (result === "complete") this.#onRead(source, part, from !== NO_CURSOR);
+        this.closeStream();
         onStreamEnded(at);
       },
-    });
+    };
+    return streams.open(now, source, encodeSubject(subject), sink, from);
   }
 
-  /** With `missing`, the block has only metadata. The local rows must still become durable. */
+  /** With `differences`, the block has only metadata. The local rows must still become durable. */
   #storeBlock(
     now: Instant,
     block: Block,
-    missing: Set<number> | undefined,
+    part: PartitionSubject["part"],
     done: OnBlockStored,
   ): void {
     const { partition, rows, job } = this.#deps;
@@ -208,19 +236,23 @@ export class Transfer {
         if (rows.get(partition, key) !== undefined) continue;
         this.damagedAt.add(this.#remaining[0]!);
         this.damagedKeys.add(key);
-      } else if (missing === undefined) records.push({ partition, key, record });
-      else if (!rows.dominates(partition, key, record)) missing.add(leafOf(keyHash(key)));
+      } else if (part !== "differences") records.push({ partition, key, record });
+      else if (!rows.dominates(partition, key, record)) this.#missing.add(wantedHashOf(key));
     }
     const bytes = sizeOfRows(records);
     job.charge(now, block.rows.length, bytes);
     this.rows += records.length;
     this.bytes += bytes;
+    if (part !== "all") this.checkedRows += block.readRows ?? 0;
+    else if (!block.isLast) this.#cursor = block.next;
     rows.storeBlock(records, done);
   }
 
-  #onRead(source: NodeId, missingLeaves: readonly number[]): void {
-    this.#missingLeaves = missingLeaves;
-    if (missingLeaves.length > 0) return;
+  #onRead(source: NodeId, part: PartitionSubject["part"], isResumed: boolean): void {
+    if (part === "all") [this.#needsCopy, this.#cursor] = [false, NO_CURSOR];
+    this.#wanted = this.#missing;
+    // Rule A21: the rows before the cursor are from an earlier time, or from another source.
+    if (isResumed || this.#wanted.size > 0) return;
     if (!this.#read.includes(source)) this.#read.push(source);
     this.#remaining.shift();
   }
@@ -228,11 +260,12 @@ export class Transfer {
   #readBackBlock(now: Instant): void {
     const page = this.#readBack!.read(now, limitsOf(this.#deps.streams.blockBytes(now)));
     if (page === "later") return;
-    for (const key of page.damaged) this.#damagedLeaves.add(leafOf(keyHash(key)));
+    this.checkedRows += page.rows;
+    for (const key of page.damaged) this.#damagedHashes.add(wantedHashOf(key));
     if (page.next !== NO_CURSOR) return;
     this.#readBack = undefined;
     this.#requestAt = now;
-    if (this.#damagedLeaves.size > 0) this.#remaining = [...this.#read];
+    if (this.#damagedHashes.size > 0) this.#remaining = [...this.#read];
   }
 
   #requestFences(now: Instant): void {
@@ -271,7 +304,7 @@ export class Transfer {
     this.#skipped.push(source);
     this.#read = this.#read.filter((node) => node !== source);
     this.#remaining.shift();
-    this.#missingLeaves = [];
+    this.#wanted = new Set();
     this.closeStream();
     this.#addFallbackSources();
   }
