@@ -8,6 +8,7 @@ import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs, publishJobs } from "./jobs.ts";
 import { benchJoins, formatJoins } from "./joins.ts";
+import { benchGroup } from "./large/group.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchMemory, MEMORY_PARTS } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
@@ -143,6 +144,10 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const size = { keys: flag("keys", 20_000_000), seconds: flag("seconds", 20) };
     const results = await benchLarge(chosen, { ...size, dir: values["large-dir"] });
     if (isRecorded) publishLarge(results);
+  },
+  async group() {
+    const keys = Math.ceil(flag("keys", 10_000_000));
+    console.log(await withDataDirectory((dir) => benchGroup(keys, dir)));
   },
   async opening() {
     console.log(await benchOpening(select(chosen, KEY_KINDS), flag("keys", 1_000_000)));
