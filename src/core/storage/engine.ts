@@ -28,6 +28,8 @@ export const DAMAGED = "damaged";
  */
 export type RowRead = Uint8Array | undefined | typeof DAMAGED;
 
+/** The reserved partition of the GC epoch. It follows the ring and hint partitions. */
+export const GC_EPOCH_PARTITION: number = 2 * PARTITION_COUNT_MAX;
 /** The reserved partition of the journals. It follows those of the hints and other system rows. */
 export const JOURNAL_PARTITION: number = 2 * PARTITION_COUNT_MAX + 4;
 /** The reserved partition of the secondary indexes. */

@@ -43,10 +43,10 @@ import type { CollectionsConfig } from "../../core/replica/collections/config.ts
 import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
 import type { WatchAction } from "../../core/replica/key-watch/key-watches.ts";
-import { GC_EPOCH_PARTITION } from "../../core/repair/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/repair/tombstone-gc/config.ts";
 import type { TombstoneGcReport } from "../../core/repair/tombstone-gc/tombstone-gc.ts";
 import {
+  GC_EPOCH_PARTITION,
   type DiskWriteResult,
   JOURNAL_PARTITION,
   type RowWrite,

@@ -32,8 +32,8 @@ import type { Key } from "../../core/model/keys/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
-import { GC_EPOCH_PARTITION } from "../../core/repair/tombstone-gc/gc-epochs.ts";
 import {
+  GC_EPOCH_PARTITION,
   type DueRow,
   type LeafSlice,
   type RowAddress,

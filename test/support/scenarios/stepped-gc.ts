@@ -13,11 +13,15 @@ import {
   DEFAULT_TOMBSTONE_GC_CONFIG,
   type TombstoneGcConfig,
 } from "#src/core/repair/tombstone-gc/config.ts";
-import { GC_EPOCH_PARTITION } from "#src/core/repair/tombstone-gc/gc-epochs.ts";
 import type { GcMessage } from "#src/core/repair/tombstone-gc/messages.ts";
 import type { TombstoneGcStore } from "#src/core/repair/tombstone-gc/store.ts";
 import { TombstoneGc } from "#src/core/repair/tombstone-gc/tombstone-gc.ts";
-import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
+import {
+  GC_EPOCH_PARTITION,
+  DAMAGED,
+  type DiskWriteResult,
+  type RowRead,
+} from "#src/core/storage/engine.ts";
 
 export const K: Key = keyOf("b", "k");
 export const L: Key = keyOf("b", "l");

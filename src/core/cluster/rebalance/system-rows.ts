@@ -27,6 +27,7 @@ import {
   type EngineStats,
   type RowWrite,
   DAMAGED,
+  GC_EPOCH_PARTITION,
   INDEX_PARTITION,
   JOURNAL_PARTITION,
   LOG_PARTITION,
@@ -57,7 +58,13 @@ export function statsWithoutSystemRows(
     keys -= totals?.keys ?? 0;
     bytes -= totals?.bytes ?? 0;
   }
-  for (const partition of [LAYOUT_PARTITION, LOG_PARTITION, JOURNAL_PARTITION, INDEX_PARTITION]) {
+  for (const partition of [
+    GC_EPOCH_PARTITION,
+    LAYOUT_PARTITION,
+    LOG_PARTITION,
+    JOURNAL_PARTITION,
+    INDEX_PARTITION,
+  ]) {
     for (const totals of engine.keyspaces(partition).values()) {
       keys -= totals.keys;
       bytes -= totals.bytes;

@@ -21,11 +21,13 @@ import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/keys/key.ts";
-import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
-import { type RowReader, type RowWrite, DAMAGED } from "../../storage/engine.ts";
+import {
+  type RowReader,
+  type RowWrite,
+  DAMAGED,
+  GC_EPOCH_PARTITION,
+} from "../../storage/engine.ts";
 
-/** The partition that stores the GC epoch. It comes after the ring and hint partitions. */
-export const GC_EPOCH_PARTITION: number = 2 * PARTITION_COUNT_MAX;
 /** The key of the row that holds the GC epoch. "era" means GC epoch and is fixed by the format. */
 const GC_EPOCH_KEY = "era" as Key;
 const ROW_VERSION = 1;
