@@ -42,6 +42,7 @@ export const TARGETS: readonly Target[] = [
       "test/quick/consensus/log-",
       ...TRANSACTION_TESTS,
     ],
+    otherFunctions: { "src/core/commit-log/commit-logs.ts": ["ensureTail"] },
   },
   {
     sources: [
@@ -144,7 +145,7 @@ export const TARGETS: readonly Target[] = [
         // Journals
         ...["isJournaled", "#entryOf", "#entryOfRows", "#entryOfCommit"],
         // Moves
-        ...["storeCopy", "erase"],
+        ...["storeCopies", "#mergeCopy", "erase"],
         // Ranges and large collections
         ...["page", "storedRow", "#isNewChunk", "reportDamage"],
         // The report of damaged rows
@@ -205,6 +206,10 @@ export const TARGETS: readonly Target[] = [
       "src/core/repair/anti-entropy/store.ts",
     ],
     tests: ["src/core/repair/anti-entropy/", "test/quick/rules/anti-entropy-"],
+  },
+  {
+    sources: ["src/core/cluster/rebalance/bucket-moves/"],
+    tests: ["test/quick/rules/moves-"],
   },
   {
     sources: ["src/core/cluster/rebalance/transfers/refill"],

@@ -256,6 +256,20 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     return false;
   }
 
+  /**
+   * Returns true if the log has a tail. Otherwise it takes the ballot, whose term stores one. All
+   * owners call this from about `since` on, so each one leaves some time to those before it.
+   */
+  ensureTail(now: Instant, partition: number, since: Instant): boolean {
+    const { store, layout, self } = this.#env;
+    if (store.log(partition).tail !== undefined) return true;
+    const isDue = now >= since + layout().owners(partition).indexOf(self) * ABANDONED_MS.step;
+    if (isDue && this.#leaders.get(partition)?.isIdle !== false) {
+      this.awaitTerm(now, partition, now + ABANDONED_MS.first);
+    }
+    return false;
+  }
+
   /** False if another replica is a better leader, because this node has no vote or no space. */
   shouldLead(now: Instant, partition: number): boolean {
     return now >= this.#fullUntil && this.#canVote(partition);

@@ -172,7 +172,7 @@ export function transferStore(node: StoreDeps): RowStore {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit, keyspace) => rows.scan(partition, from, limit, keyspace),
     keyspaces: (partition) => rows.keyspaces(partition),
-    storeCopy: (partition, key, record) => node.replica.storeCopy({ partition, key }, record),
+    storeCopies: (records, done) => node.replica.storeCopies(records, BARRIER_WRITE, done),
     storeBlock: (records, done) => storeBlock(node, records, true, done),
     scanner: (partition) => keyOrderScanner(rows, partition),
     loadScan: (partition, from, limit) => node.loader.loadScan(partition, from, limit),
@@ -237,9 +237,8 @@ export function mergeCopy(
   record: Uint8Array,
   isTransfer = false,
 ): ReturnType<ReplicaHandler["repair"]> {
-  if (node.layout.partitioner.isMisplaced(partition, key)) {
-    return node.layouts.mover.store(partition, key, record) ? "merged" : "rejected";
-  }
+  // Only a bucket move writes a copy. That of another replica may lack what this one has received.
+  if (node.layout.partitioner.isMisplaced(partition, key)) return "merged";
   if (node.logs.hasLogs && node.replica.recordBytes(partition, key) === DAMAGED) {
     node.logs.recovery.onRowLost(node.now, partition);
   }

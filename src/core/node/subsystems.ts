@@ -330,6 +330,7 @@ function createLayouts(
     ...node.shared,
     // The other subsystems get the current layout from this one, which starts with the given one.
     layout: node.deps.layout,
+    generation: () => node.membership.generation,
     config: node.deps.rebalance,
     streams,
     random: node.deps.random.fork("layout"),
@@ -360,6 +361,10 @@ function createLayouts(
           node.layout,
           (each) => node.layout.isOwner(node.id, each) && node.lostKeys.affects(each),
         ).length > 0,
+      isRecovering: () =>
+        node.logs.recovery.lost().length > 0 ||
+        node.layout.epochs.some((_, each) => node.layouts.isRefilling(each)),
+      hasFeed: (key) => node.journals.appender.hasFeed(key),
       canMoveWithout: (bucket, absent) => canMoveWithout(node, bucket, absent),
       merge: (...row) => {
         const { rejectedCount } = node.replica;
@@ -372,6 +377,7 @@ function createLayouts(
       },
       endProbe: (peer) => node.coordinator.silence.unwatch(peer, PROBING),
       completeLog: (now, partition) => node.logs.complete(now, partition),
+      ensureTail: (now, partition, since) => node.logs.ensureTail(now, partition, since),
       callFences: ({ newKind }) => {
         // A Dynamo bucket can settle only the resent calls before its fence, so that fence also
         // covers those that have never reached a log.
@@ -506,6 +512,8 @@ function createReplica(
     recordBytesMax: deps.config.recordBytesMax,
     onDamaged: (partition, key) => {
       if (node.layout.partitioner.isMisplaced(partition, key)) return;
+      // Rule M5: A damaged row misses the entries of its log, and its earlier copy lacks them too.
+      node.layouts.mover.onWritten(node.now, { partition, key });
       if (node.collections.isTracked(key)) {
         node.collections.onRow(node.now, partition, key, DAMAGED, DAMAGED);
       }
@@ -527,9 +535,8 @@ function createReplica(
     },
     onWritten: ({ partition, key }, before, after) => {
       const { layout } = node;
-      const isMisplaced = layout.partitioner.isMisplaced(partition, key);
-      if (after === undefined && isMisplaced) return;
-      if (!isMisplaced) node.tombstoneGc.onRow(node.now, partition, key, before, after);
+      if (layout.partitioner.isMisplaced(partition, key)) return;
+      node.tombstoneGc.onRow(node.now, partition, key, before, after);
       if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
         node.antiEntropy.onChanged(node.now, partition, key);
       }
@@ -727,6 +734,7 @@ function createCoordinator(node: Subsystems, pending: PendingRows): Coordinator 
     onSlowPong: (now, peer, ms) => node.slowNodes.onProbed(now, peer, ms),
     mayRepair: (now) => node.load.pressure.mayRepair(now),
     mayBeBehind: () => node.layouts.mayBeBehind(),
+    refusesWrites: (key) => node.layouts.mover.refusesWrites(key),
     heldRequests: () => node.held.requestCount,
     inputSource: () => node.inputSource,
   });

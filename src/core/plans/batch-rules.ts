@@ -93,7 +93,7 @@ function checkKeys(
       const detail = needsLinearizable(bucketOf(last), "a write of several buckets");
       return failed("KIND_MISMATCH", detail);
     }
-    if (catalogue.isClosed(key)) return closedBucket(key);
+    if (env.refusesWrites(key)) return closedBucket(key);
   }
   // Keys that share a partition only by chance are refused too, so that a test finds the mistake.
   const isLocal = isOneScope(partitioner, keys) && partitioner.of(request.key) === partition;

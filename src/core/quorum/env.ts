@@ -285,6 +285,8 @@ export interface CoordinatorEnv extends TimerEnv {
   mayRepair(now: Instant): boolean;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(): boolean;
+  /** Whether the key's bucket refuses new writes, because its move is about to end. */
+  refusesWrites(key: Key): boolean;
   /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */
   isRefilling(partition: number): boolean;
 }

@@ -750,22 +750,31 @@ export class Replica {
   }
 
   /**
-   * Merges a record into a misplaced row, which replaces the key's row after a bucket move. Any dot
-   * of this node reserves a new epoch, because the current row may still get later ones.
+   * Like `storeBlock`, for misplaced rows that replace those of their keys after a bucket move.
+   * Returns false if the disk is full.
    */
-  storeCopy({ partition, key }: RowId, bytes: Uint8Array): "stored" | "full" | "later" {
+  storeCopies(rows: readonly AddressedRecord[], barrier: RowWrite, done: OnBlockStored): boolean {
+    const { rejectedCount } = this;
+    const merge = (row: AddressedRecord): boolean => this.#mergeCopy(row);
+    this.storeBlock(rows, { needsMerge: () => false, merge, barrier, done });
+    // The last row that was read must not be taken for the present row of its key.
+    this.#lastKey = undefined;
+    return this.rejectedCount === rejectedCount;
+  }
+
+  #mergeCopy({ partition, key, record }: AddressedRecord): boolean {
     const before = this.#rows.get(partition, key);
-    if (typeof before === "object" && bytesEqual(recordBytesOf(before), bytes)) return "stored";
+    if (typeof before === "object" && bytesEqual(recordBytesOf(before), record)) return true;
     const row = (typeof before === "object" && decodeRow(before)) || EMPTY_ROW;
-    const joined = row.record.join(decodeRecord(bytes) ?? EMPTY_RECORD);
-    if (joined === row.record) return "stored";
+    const joined = row.record.join(decodeRecord(record) ?? EMPTY_RECORD);
+    if (joined === row.record) return true;
     const own = highestDotOf(joined.context, this.#identity);
     const kept = this.#reservedIn(row);
     const isAheadOfRow = own !== undefined && own.epoch >= kept;
+    // Rule M15: This node may have issued a later dot, which the sender of the copy has missed.
     const reserved = isAheadOfRow ? this.#startEpoch(key, "replica-ahead")?.epoch : kept;
-    if (reserved === undefined) return "later";
-    const write = { partition, key, row: encodeRow(reserved, joined) };
-    return this.#effects.persist([write], NO_TOKEN) ? "stored" : "full";
+    if (reserved === undefined) return false;
+    return this.#store([{ partition, key, row: encodeRow(reserved, joined) }], NO_TOKEN, undefined);
   }
 
   #tokenFor(pending: Pending): number {

@@ -79,7 +79,7 @@ export function admit(
   if (mismatch !== undefined) return layout.catalogue.isClosed(key) ? closedBucket(key) : mismatch;
   const replicaSet =
     checkMoveFence(env, request) ??
-    checkClosed(layout, request) ??
+    checkClosed(env, request) ??
     env.replicaSets.of(layout, partition, request, rules);
   if ("kind" in replicaSet) return replicaSet;
   const context = contextOf(env, request);
@@ -131,7 +131,7 @@ export function readmit(
     return failed("NOT_OWNER", "the bucket has moved, or has changed its kind; repeat the request");
   }
   const goesOn = hasWritten && !layout.catalogue.isFenced(bucketOf(rowId.key));
-  const refusal = goesOn ? undefined : checkClosed(layout, request);
+  const refusal = goesOn ? undefined : checkClosed(env, request);
   return (
     checkMoveFence(env, request) ?? refusal ?? env.replicaSets.of(layout, partition, request, rules)
   );
@@ -236,15 +236,15 @@ function checkDynamo({ operation, key, body, call }: ClientRequest): Failed | un
   return failed("STALE_CALL", "a write to a Dynamo bucket cannot have a call ID");
 }
 
-/**
- * A resent write is accepted until the fence, so that it can find its reply. So is a read. After
- * the fence, other nodes may have made the switch, and may have writes that the old rows lack.
- */
-function checkClosed({ catalogue }: Layout, request: ClientRequest): Failed | undefined {
+/** A resent write is accepted until the fence, so that it can find its reply. So is a read. */
+function checkClosed(env: CoordinatorEnv, request: ClientRequest): Failed | undefined {
   const { key, operation, call } = request;
-  if (!catalogue.isClosed(key)) return undefined;
+  if (!env.refusesWrites(key)) return undefined;
   const isNewWrite = !isReadOnly(operation) && call?.isResent !== true;
-  return isNewWrite || catalogue.isFenced(bucketOf(key)) ? closedBucket(key) : undefined;
+  // Rule M11: Other nodes may have made the switch, and may have writes that the old rows lack.
+  return isNewWrite || env.layout().catalogue.isFenced(bucketOf(key))
+    ? closedBucket(key)
+    : undefined;
 }
 
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {

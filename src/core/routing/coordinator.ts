@@ -145,6 +145,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly mayRepair: (now: Instant) => boolean;
   readonly onSlowPong: SilenceEnv["onSlowPong"];
   readonly mayBeBehind: () => boolean;
+  readonly refusesWrites: (key: Key) => boolean;
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
   readonly checkSpace: RouterEnv["checkSpace"];
@@ -189,6 +190,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
+    this.refusesWrites = deps.refusesWrites;
     this.inputSource = deps.inputSource;
     this.checkSpace = deps.checkSpace;
     this.scheduler = deps.scheduler;

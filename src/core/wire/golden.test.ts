@@ -510,6 +510,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       state: "ready",
       logFenceMs: 8,
       absent: [nodeId("n2")],
+      boots: [{ node: nodeId("n1"), generation: 7 }],
     }),
   ],
   [

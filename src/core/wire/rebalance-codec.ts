@@ -64,6 +64,7 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, RegisterMessage>>({
       state: oneOf(MOVE_STATES),
       logFenceMs: varint,
       absent: list(u16, nodeName),
+      boots: list(u16, struct({ node: nodeName, generation: varint })),
     },
   },
   "survey-request": { code: 17, fields: { id: u64 } },

@@ -20,8 +20,10 @@ import {
   PARTITIONS,
   SELF,
 } from "#src/core/dynamo/handoff/handoff.fixture.ts";
+import type { Catalogue } from "#src/core/model/buckets/catalogue.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { nodeId } from "#src/core/model/node-id.ts";
+import { withMoveStage, withMoveStarted } from "#src/core/model/ring/changes/bucket-move.ts";
 import { MOVED, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import type { RefillResult } from "#src/core/protocol/refill-result.ts";
@@ -297,6 +299,18 @@ test("rule A16: an inventory of another boot, connection or epoch completes no p
   assert.deepEqual(boot.incomplete, ALL);
   boot.adopt(layoutOf(2, OWNERS)).respond("a", []);
   assert.deepEqual([boot.incomplete, boot.plans.get(0)?.sources], [ALL, ["b"]]);
+});
+
+test("rule M14: no refill completes while a move is fenced, except that of a declaration", () => {
+  const incompleteIn = (stage: "closed" | "fenced", ifEmpty: boolean): readonly number[] => {
+    const first = layoutOf(1, OWNERS);
+    const wanted = first.catalogue.with("b", { group: "b" }) as Catalogue;
+    const started = withMoveStarted(first, "b", wanted, ifEmpty) as Layout;
+    const boot = new Boot({ layout: withMoveStage(started, "b", stage) });
+    return boot.respond("a", []).respond("b", []).incomplete;
+  };
+  assert.deepEqual(incompleteIn("fenced", false), ALL);
+  assert.deepEqual([incompleteIn("closed", false), incompleteIn("fenced", true)], [[], []]);
 });
 
 test("refill: a node that knows of a later layout plans nothing", () => {

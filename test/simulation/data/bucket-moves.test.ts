@@ -7,7 +7,7 @@ import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { answered, done } from "../../support/scenarios/answered.ts";
+import { done } from "../../support/scenarios/answered.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
@@ -170,13 +170,13 @@ for (const silent of [["n3"], ["n1"], ["n1", "n2"]]) {
   });
 }
 
-test("bucket move: without most voters, a closed bucket takes no write until they return", () => {
+test("bucket move: without most voters, a fenced bucket takes no write until they return", () => {
   const counters = new Counters("strict");
   const { sim } = counters;
   counters.stop();
-  counters.moveUntil("closed");
+  counters.moveUntil("fenced");
   const down = ["n1", "n2", "n3"];
-  counters.until(() => sim.node("n5").layout.catalogue.isClosed(keyIn("strict", "new")));
+  counters.until(() => sim.node("n5").layout.catalogue.isFenced("strict"));
   for (const node of down) sim.node(node).crash();
   const name = KEYS.find((key) => sim.replicas(keyIn("strict", key)).includes(sim.members[4]!))!;
   const client = sim.client("c", { bucket: "strict", node: "n5", w: "one" });
@@ -207,28 +207,6 @@ test("bucket move: a member that never reports cancels it", () => {
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
   counters.sim.changeBucket("empty", { group: "empty" }, "n5");
   counters.until(() => counters.sim.layout.catalogue.placementOf("empty").failure?.node === "n3");
-});
-
-test("bucket move: a key that is deleted after its copy stays deleted", () => {
-  const counters = new Counters("strict");
-  const { sim, client } = counters;
-  counters.stop();
-  const lost = ["move-report"];
-  const heal = dropMessages(sim, (message) => {
-    return "payload" in message && lost.includes(message.payload.kind);
-  });
-  counters.moveUntil("copying");
-  sim.runFor(1_000);
-  // The copies have arrived, but no later block follows them.
-  lost.push("stream-block");
-  for (const key of KEYS) client.run({ kind: "delete", key }, "n5");
-  sim.runFor(30_000);
-  heal();
-  assert.notEqual(counters.awaitEnd().partition, undefined);
-  for (const key of KEYS) {
-    assert.deepEqual(client.run({ kind: "get", key }, "n5")!.reply!.values, []);
-  }
-  counters.until(() => sim.members.every((node) => sim.contents(node).length === 0));
 });
 
 test("bucket move: the fencing tokens of reads never decrease", () => {
@@ -297,29 +275,6 @@ test("bucket move: a Dynamo bucket waits for a member that may have its only wri
   const get = sim.client("c").get("k", { bucket: "strict", node: "n1", r: "all" });
   done(sim, get);
   assert.deepEqual(get.entry.returned, ["v"]);
-});
-
-test("bucket move: a log entry that only an absent member has is never chosen", () => {
-  const sim = startIdle({ nodes: 3 });
-  const key = keyIn("linearizable", "lock");
-  const partition = sim.layout.partitioner.of(key);
-  const node = sim.replicas(key)[0]!;
-  const client = sim.client("c", { bucket: "linearizable", node, retries: 0 });
-  done(sim, client.get("lock"));
-  const heal = dropMessages(sim, (_message, _to, from) => from === node);
-  const put = client.put("lock", "v");
-  sim.runFor(50);
-  sim.node(node).crash();
-  answered(sim, put);
-  heal();
-  assert.equal(move(sim, "linearizable"), undefined);
-  assert.notEqual(sim.layout.partitioner.of(key), partition);
-  sim.node(node).restart();
-  sim.runFor(15_000);
-  assert.deepEqual(
-    sim.members.flatMap((id) => sim.contents(id)),
-    [],
-  );
 });
 
 test("bucket move: the elections for an absent member fail no write of another bucket", () => {

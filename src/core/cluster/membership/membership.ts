@@ -252,6 +252,10 @@ export class Membership implements Subsystem {
     return { state, generation, incarnation, address, sinceMs };
   }
 
+  get generation(): number {
+    return this.#env.self.update.generation;
+  }
+
   raiseGeneration(now: Instant, generation: number): void {
     const { self } = this.#env;
     self.raiseGeneration(generation);

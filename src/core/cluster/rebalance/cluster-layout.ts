@@ -68,6 +68,8 @@ import type { Standby } from "./admin.ts";
 export interface ClusterLayoutDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
+  /** See `Hello.generation`. */
+  readonly generation: () => number;
   /** The layout from the configuration. */
   readonly layout: Layout;
   /** The operator accepts the stored data as current. */
@@ -340,7 +342,7 @@ export class ClusterLayout implements Subsystem {
     this.#freshness.onConnected(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
     this.#refill.onConnected(now, peer, generation);
-    this.mover.onConnected(now);
+    this.mover.onConnected(now, peer, generation);
     this.#endInput(now);
     const { latest } = this.#persisted;
     if (latest === this.current || epoch >= latest.epoch) return;
@@ -421,7 +423,6 @@ export class ClusterLayout implements Subsystem {
   #createMover(): BucketMover {
     return new BucketMover({
       ...this.#deps,
-      systemRows: this.#systemRows,
       layout: () => this.current,
       createTimer: this.#createTimer,
       send: (to, message) => this.#send(to, message),

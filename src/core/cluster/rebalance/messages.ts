@@ -141,6 +141,8 @@ export interface MoveReport extends CallFences {
   readonly state: MoveState;
   /** The unreachable members, if the move can go on without them as far as the sender knows. */
   readonly absent: readonly NodeId[];
+  /** The boot of the sender, and of each member that has connected to it. */
+  readonly boots: readonly { readonly node: NodeId; readonly generation: number }[];
 }
 
 export interface CopyRequest {

@@ -26,8 +26,8 @@ export interface RowStore
   scanLeaves(...range: Parameters<EngineReader["scanLeaves"]>): LeafSlice | undefined;
   /** Whether the local row is readable and includes everything in a record with this metadata. */
   dominates(partition: number, key: Key, metadata: Uint8Array): boolean;
-  /** Merges a record into the partition that its key will have after a bucket move. */
-  storeCopy(partition: number, key: Key, record: Uint8Array): "stored" | "full" | "later";
+  /** See `Replica.storeCopies`. */
+  storeCopies(rows: readonly AddressedRecord[], done: OnBlockStored): boolean;
   /** Deletes a local row without leaving a tombstone. Returns false if the disk is too full. */
   erase(partition: number, key: Key): boolean;
   persist(write: RowWrite, onCompleted: OnCompleted): void;

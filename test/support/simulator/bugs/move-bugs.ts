@@ -1,4 +1,5 @@
 /** Injected bugs in bucket moves. */
+import { BucketCopy } from "#src/core/cluster/rebalance/bucket-moves/bucket-copy.ts";
 import { BucketMover } from "#src/core/cluster/rebalance/bucket-moves/bucket-mover.ts";
 import { MisplacedRows } from "#src/core/cluster/rebalance/bucket-moves/misplaced-rows.ts";
 import { withMoves } from "../runner/move-run.ts";
@@ -14,6 +15,22 @@ export const MOVE_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
       description: "a bucket move omits the writes that follow the copy of their row",
       checker: "regular-reads",
       apply: () => patchMethod(BucketMover.prototype, "onWritten", () => () => {}),
+      provoke: withBusyMoves,
+    },
+  ],
+  [
+    "move-skips-walk",
+    {
+      description: "a bucket move sends only the rows that are written meanwhile",
+      checker: "moved-rows",
+      apply: () =>
+        patchMethod(BucketCopy.prototype, "advance", (advance) => {
+          return function (this: BucketCopy, now) {
+            const undo = patchMethod(BucketCopy.prototype, "add", () => () => {});
+            advance.call(this, now);
+            undo();
+          };
+        }),
       provoke: withBusyMoves,
     },
   ],

@@ -37,6 +37,7 @@ import { heldScopes } from "./cross-partition/held-scopes.ts";
 import { journaledSteps } from "./cross-partition/journaled-steps.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./storage/monotonic-identity.ts";
+import { movedRows } from "./storage/moved-rows.ts";
 import { placement } from "./storage/placement.ts";
 import { fencing } from "./commands/fencing.ts";
 import { queues } from "./commands/queues.ts";
@@ -122,6 +123,7 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     ? [...LOG_CHECKERS, conditionalWrites]
     : [sequences, collections];
   return [
+    ...(features.hasMoves ? [movedRows] : []),
     ...(hasCommands ? versions.map(onPlainKeys) : versions),
     ...(isLinearizable ? [] : [replacedValues, replicaResponses]),
     // A bucket move replaces the row of a key without a write. The storage is only a model then.

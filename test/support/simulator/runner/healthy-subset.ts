@@ -92,7 +92,7 @@ export class HealthySubset {
 
   /** Returns the reason why the subset cannot achieve the goal, or undefined if it can. */
   infeasibleReason(target: WorkloadKey, goal: ProbeGoal): string | undefined {
-    if (this.#staysClosed(target.id, goal)) return "too few voters are left to end the move";
+    if (this.#staysFenced(target.id)) return "too few voters are left to end the move";
     const { owners, coOwners } = this.#sim.holders(target.id);
     if (target.bucket === "linearizable") {
       return this.#majorityShortage(owners, target) ?? this.#majorityShortage(coOwners, target);
@@ -109,10 +109,10 @@ export class HealthySubset {
    * guarantees.md does not cover "Planned operations with unresponsive nodes".
    * `bucket-moves.test.ts` asserts that such a bucket refuses writes, and that it opens again.
    */
-  #staysClosed(key: Key, goal: ProbeGoal): boolean {
+  #staysFenced(key: Key): boolean {
     const sim = this.#sim;
     const { catalogue, voters } = sim.layout;
-    const isRefused = goal === "read" ? catalogue.isFenced(bucketOf(key)) : catalogue.isClosed(key);
+    const isRefused = catalogue.isFenced(bucketOf(key));
     const canVote = (id: NodeId): boolean =>
       this.members.includes(id) && sim.node(id).hasLayoutVote;
     return isRefused && voters.some((set) => 2 * set.filter(canVote).length <= set.length);

@@ -1,17 +1,12 @@
 /**
- * Sends this member's rows of a moving bucket to all owners of their future partitions.
+ * Sends this member's rows of a moving bucket to the owners of their future partitions.
  *
  *     a walk of the bucket ──┐
- *     each later write ──────┴─▶ one push per owner ──all rows are durable──▶ done
+ *     each later write ──────┴─▶ one push per recipient ──all rows are durable──▶ done
  *
- * Every member does this, so each future owner gets every version that any member has. That also
- * holds for a row that keeps its partition, which is how a change of kind makes the replicas equal.
  * Nothing is persisted: after a restart, the member sends its rows again.
- *
- * The present owners of a row of a Dynamo bucket get it too. They journal a version that they have
- * missed, which makes a change feed read the key again. A copy has no journal entry, so it would
- * otherwise make a write visible that the feed's last read has missed.
  */
+import { assert } from "../../../base/assert.ts";
 import { SLICE_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { targetOf } from "../../../model/ring/changes/bucket-move.ts";
@@ -41,8 +36,28 @@ const WALK_AHEAD_KEYS = 1_024;
 /** The bucket is closed only once the remaining keys of each owner take a few blocks. */
 const REMAINING_AT_CLOSE_MAX = 1_024;
 const UNSENT_MAX = 262_144;
+const UNCHARGED: PushJob = { readyAt: 0, charge: () => {} };
+
+/** Whether each present owner of a row sends it to only one future owner. */
+function sendsInPairs({ catalogue, change, ownersEach }: Layout, bucket: string): boolean {
+  const { ifEmpty, newKind } = catalogue.placementOf(bucket).move!;
+  if (ifEmpty || change !== undefined || ownersEach === 1) return false;
+  // Rule M3: A write to a Dynamo bucket may be on one owner, and a read of one may ask any owner.
+  return newKind === undefined && catalogue.rules(bucket).isLinearizable;
+}
+
+/** An owner of both partitions is paired with itself, and the others in the order of their IDs. */
+function partnerOf(self: NodeId, present: readonly NodeId[], future: readonly NodeId[]): NodeId {
+  assert(present.length === future.length, "two partitions have different numbers of owners");
+  if (future.includes(self)) return self;
+  const leaving = present.filter((id) => !future.includes(id)).sort();
+  // Rule M4: If two owners had one partner, a write of a majority could reach only a minority.
+  return future.filter((id) => !present.includes(id)).sort()[leaving.indexOf(self)]!;
+}
 
 export class BucketCopy {
+  /** A new copy replaces this one after a step of a layout change, so this stays valid. */
+  readonly isInPairs: boolean;
   /** When the walk last advanced. */
   progressAt: Instant;
   readonly #deps: BucketCopyDeps;
@@ -60,6 +75,7 @@ export class BucketCopy {
     const layout = deps.layout();
     this.progressAt = now;
     this.#deps = deps;
+    this.isInPairs = sendsInPairs(layout, bucket);
     this.#move = layout.catalogue.placementOf(bucket).move!;
     this.#walk = new BucketWalk(deps.rows, bucket, layout.partitionCount, (partition) =>
       layout.isHolder(deps.self, partition),
@@ -100,12 +116,15 @@ export class BucketCopy {
     const target = targetOf(layout, key);
     if (layout.partitioner.of(key) !== partition || target === undefined) return;
     this.#damaged.delete(key);
-    const present = layout.catalogue.rulesOf(key).isLinearizable ? [] : layout.owners(partition);
-    for (const owner of new Set([...layout.owners(target), ...present])) {
+    for (const owner of this.#recipientsOf(key, partition, target)) {
       const push = this.#pushTo(now, owner);
       this.#hasOverflowed ||= push.size + this.#damaged.size >= UNSENT_MAX;
       if (!this.#hasOverflowed) push.add(now, key);
     }
+  }
+
+  sendsTo(member: NodeId): boolean {
+    return this.#pushes.has(member);
   }
 
   /** Runs one slice of the walk. */
@@ -126,6 +145,24 @@ export class BucketCopy {
     for (const push of this.#pushes.values()) push.close(now);
   }
 
+  /**
+   * The present owners of a row of a Dynamo bucket get it too. They journal a version that they
+   * have missed, which makes a change feed read the key again. A copy has no journal entry, so it
+   * would otherwise make a write visible that the feed's last read has missed.
+   */
+  #recipientsOf(key: Key, partition: number, target: number): Iterable<NodeId> {
+    const { self } = this.#deps;
+    const layout = this.#deps.layout();
+    const [present, future] = [layout.owners(partition), layout.owners(target)];
+    if (!this.isInPairs) {
+      const { isLinearizable } = layout.catalogue.rulesOf(key);
+      return isLinearizable ? future : new Set([...future, ...present]);
+    }
+    return target === partition || !present.includes(self)
+      ? []
+      : [partnerOf(self, present, future)];
+  }
+
   #largest(count: "size" | "unsentCount"): number {
     let largest = 0;
     for (const push of this.#pushes.values()) largest = Math.max(largest, push[count]);
@@ -133,12 +170,13 @@ export class BucketCopy {
   }
 
   #pushTo(now: Instant, to: NodeId): Push<Key> {
-    const { pushes, job, onRowsSent } = this.#deps;
+    const { self, pushes, job, onRowsSent } = this.#deps;
     let push = this.#pushes.get(to);
     if (push === undefined) {
       const address = { to, subjectKind: "bucket", tag: this.#move.startedAt } as const;
       push = pushes.open<Key>(now, address, {
-        job,
+        // A row that stays on this member is charged once, when it is stored.
+        job: to === self ? UNCHARGED : job,
         read: (at, key) => {
           if (push!.unsentCount === WALK_AHEAD_KEYS - 1) onRowsSent(at);
           return this.#read(key);
@@ -152,6 +190,7 @@ export class BucketCopy {
   #read(key: Key): BlockRow | undefined {
     const { rows, layout, wallMs } = this.#deps;
     const row = rows.get(layout().partitioner.of(key), key);
+    // Rule M5: The row may have had a write that too few other owners have.
     if (row === DAMAGED) this.#damaged.add(key);
     if (this.#move.ifEmpty && kindOf(key) !== "chunk") {
       if (typeof row === "object" && !isDeadRow(row, wallMs())) this.#live.add(key);

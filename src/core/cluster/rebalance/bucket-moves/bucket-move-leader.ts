@@ -1,7 +1,7 @@
 /**
  * Decides the next step of each bucket move from the reports of the members, for the leader of
  * layout changes. A step needs every member, unless all others report that the bucket is empty.
- * A move that cannot go on is canceled, so a bucket stays closed only while most voters are down.
+ * A move that cannot go on is canceled, so a bucket stays fenced only while most voters are down.
  */
 import type { Instant } from "../../../base/instant.ts";
 import {
@@ -14,7 +14,7 @@ import {
 import type { BucketMove, MoveFailure } from "../../../model/buckets/catalogue.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/node-id.ts";
-import { STALL_MS } from "./bucket-mover.ts";
+import { CLOSED_MS_MAX, STALL_MS } from "./bucket-mover.ts";
 import type { MoveReport } from "../messages.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 
@@ -23,8 +23,6 @@ export interface BucketMoveLeaderDeps extends Pick<RebalanceDeps, "isUp" | "down
   readonly isSilent: (member: NodeId, forMs?: number) => boolean;
 }
 
-/** This is less than the time for which a client retries a write by default. */
-const CLOSED_MS_MAX = 8_000;
 /** A closed bucket waits this long for a silent member, so that a short pause cancels no move. */
 const SILENT_MS_MAX = 2_000;
 /**
@@ -82,20 +80,35 @@ export class BucketMoveLeader {
     const mayWait = move.ifEmpty && move.stage === "copying" && now < waitsUntil;
     for (const { id: node } of layout.nodes) {
       if (absent.includes(node)) continue;
-      const report = this.#reports.get(move.stageAt)?.get(node);
+      const report = this.#reportOf(move, node);
       const reason = this.#failureOf(now, move, node, report);
       if (mayWait && (reason === "down" || reason === "full")) continue;
       if (reason !== undefined) return withMoveCanceled(layout, bucket, { node, reason });
       if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
     }
+    // Rule M8: Any member may have a write that it has not sent, or one that is not in the rows.
     if (ready.length + absent.length < layout.nodes.length) return undefined;
     if (move.stage === "copying") return withMoveStage(layout, bucket, "closed");
     if (move.stage === "closed" || ready.some(({ state }) => state === "needs-fence")) {
       return withMoveStage(layout, bucket, "fenced");
     }
     const all: readonly CallFences[] = [layout.catalogue.placementOf(bucket), ...ready];
+    // Rule M19: The new logs have neither the replies nor the fencing tokens of the former ones.
     const logFenceMs = Math.max(...all.map((each) => each.logFenceMs));
     return withMoveSwitched(layout, bucket, { logFenceMs });
+  }
+
+  /** A report on a fence counts as `working` while another member reports from a different boot. */
+  #reportOf({ stage, stageAt }: BucketMove, member: NodeId): MoveReport | undefined {
+    const reports = this.#reports.get(stageAt);
+    const report = reports?.get(member);
+    if (stage !== "fenced" || report?.state !== "ready") return report;
+    // Rule M13: The member may have sent its rows to a disk that has been lost since.
+    const isOutdated = report.boots.some(({ node, generation }) => {
+      const own = reports!.get(node)?.boots.find((each) => each.node === node);
+      return own !== undefined && own.generation !== generation;
+    });
+    return isOutdated ? { ...report, state: "working" } : report;
   }
 
   /** Returns the members that are down, and that no report so far needs. */

@@ -1,10 +1,32 @@
 /**
- * A member's part in the moves of buckets. It sends its rows, stores the copies that it receives,
- * and tells the voters when it is ready for the next stage. See docs/internals/bucket-moves.md.
+ * A member's part in bucket moves, which give the keys of a bucket other partitions or another
+ * kind. Read this file first. The stage of a move is part of the layout, and the leader of layout
+ * changes takes each step once every member has reported that it is ready.
  *
- *     copying   ready when few rows are unsent, and none is in a hint or a stale partition
- *     closed    ready when no write is open, and every write is in the rows
- *     fenced    ready when all rows are sent, if every write was in the rows at the fence
+ *     copying   Each member sends its rows to future owners, and again after each write. Those
+ *               store them as copies, which no request reads.
+ *     closed    New writes are refused, so that the open ones reach the rows. The member is then
+ *               drained. This stage only saves time.
+ *     fenced    Every partition has a new epoch, and the bucket serves no request. A member is
+ *               ready once its copies are durable, if it was drained when it adopted the fence.
+ *     switch    Every partition has a new epoch again. The copies are the rows from now on.
+ *
+ * The old rows serve all requests until the fence, and stay until the switch. A move can therefore
+ * be canceled in every stage. The switch loses no write for these reasons:
+ *
+ * - The rows are final. If every member was drained at its fence, each write is in the rows, and no
+ *   new one can follow. Otherwise the leader repeats the fence.
+ * - The copies are as good as the rows. A write to a linearizable bucket is in the rows of a
+ *   majority, and each owner sends to a different future owner, so it is in the copies of a
+ *   majority. In any other move, each owner sends to all future owners.
+ * - A lost disk takes no copy with it unnoticed. The reports must agree on the boot of each member.
+ *   A disk that is lost after the last report completes no refill until the move has ended.
+ *
+ * docs/internals/bucket-moves.md has the details. A comment that starts with a rule refers to
+ * docs/internals/safety-rules.md.
+ *
+ *     bucket-mover.ts ──▶ bucket-copy.ts ──rows──▶ bucket-mover.ts of a future owner
+ *            └──reports──▶ bucket-move-leader.ts ──▶ model/ring/changes/bucket-move.ts
  */
 import type { Instant } from "../../../base/instant.ts";
 import { allVoters } from "../../register/joint-quorum.ts";
@@ -17,14 +39,14 @@ import type { BucketMove } from "../../../model/buckets/catalogue.ts";
 import { bucketOf, type Key } from "../../../model/keys/key.ts";
 import type { NodeId } from "../../../model/node-id.ts";
 import type { RowAddress } from "../../../storage/engine.ts";
+import type { AddressedRecord, BlockRow } from "../../../stream/block.ts";
 import type { PushJob } from "../../../stream/push.ts";
 import type { PushSink } from "../../../stream/pushes.ts";
+import type { OnBlockStored } from "../../../stream/stream-receiver.ts";
 import { BucketCopy, type BucketCopyDeps } from "./bucket-copy.ts";
 import { BucketWalk } from "./bucket-walk.ts";
 import type { MoveState } from "../messages.ts";
 import type { PartTimer, RebalanceDeps } from "../rebalance-deps.ts";
-import type { RowStore } from "../row-store.ts";
-import type { SystemRows } from "../system-rows.ts";
 
 /** What the other subsystems of the node know about the writes of a bucket. */
 export interface BucketWrites {
@@ -32,23 +54,28 @@ export interface BucketWrites {
   /** Whether a write is being coordinated, or is in a commit log. */
   hasOpenWrites(bucket: string): boolean;
   hasLostKeys(): boolean;
+  /** Whether this member lacks its vote in a commit log, or has a partition to refill. */
+  isRecovering(): boolean;
+  hasFeed(key: Key): boolean;
   callFences(move: BucketMove): CallFences;
   /** Whether the other members have every write that has met the level of the bucket. */
   canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
   /** Merges a record into the present row of its key, as a repair does. */
-  merge: RowStore["storeCopy"];
+  merge(partition: number, key: Key, record: Uint8Array): "stored" | "full" | "later";
   /** Pings the peer until `endProbe`, and returns whether it is silent now. */
   probe(now: Instant, peer: NodeId): boolean;
   endProbe(peer: NodeId): void;
   /** See `CommitLogs.complete`. */
   completeLog(now: Instant, partition: number): boolean;
+  /** See `CommitLogs.ensureTail`. */
+  ensureTail(now: Instant, partition: number, since: Instant): boolean;
 }
 
 export interface BucketMoverDeps
   extends
     Omit<BucketCopyDeps, "onRowsSent">,
     Pick<RebalanceDeps, "config" | "send" | "isUp" | "createTimer"> {
-  readonly systemRows: SystemRows;
+  readonly generation: () => number;
   readonly writes: BucketWrites;
   readonly hasStaleRows: (bucket: string) => boolean;
 }
@@ -58,6 +85,8 @@ interface LocalMove {
   copy: BucketCopy;
   /** Whether every write was in the rows when this member adopted the stage. */
   wasDrained: boolean;
+  /** When this member adopted the stage. */
+  stageSince: Instant;
   isFull: boolean;
   restarts: number;
   /** Since when this member has had live keys, in a move that needs an empty bucket. */
@@ -73,6 +102,8 @@ interface LocalMove {
 const CHECK_MS = 20;
 /** A member gives up after this long without progress. */
 export const STALL_MS = 60_000;
+/** This is less than the time for which a client retries a write by default. */
+export const CLOSED_MS_MAX = 8_000;
 /** A peer that misses its pings for this long counts as absent, although it is still connected. */
 const SILENT_MS = 200;
 const RESTARTS_PER_MEMBER = 4;
@@ -87,7 +118,10 @@ export class BucketMover {
   #wasLayoutChanging = false;
   /** Since when each probed peer has been silent, or Infinity. */
   readonly #silentSince: Map<NodeId, Instant> = new Map();
+  /** The time of the last check. */
   #probedAt: Instant = 0;
+  /** The boot with which each peer has last connected. */
+  readonly #generations: Map<NodeId, number> = new Map();
 
   constructor(deps: BucketMoverDeps) {
     this.#deps = deps;
@@ -112,9 +146,22 @@ export class BucketMover {
     return this.#probedAt >= (this.#silentSince.get(member) ?? Infinity) + forMs;
   }
 
-  /** An earlier boot may have passed a write on after the fence. */
+  /**
+   * Whether the key's bucket refuses new writes. No rule rests on the stage `closed`, so a member
+   * leaves it by itself if the voters take no step.
+   */
+  refusesWrites(key: Key): boolean {
+    const move = this.#deps.layout().catalogue.moveOf(key);
+    if (move?.stage !== "closed") return move?.stage === "fenced";
+    const local = this.#moves.get(bucketOf(key));
+    return (
+      local?.move.stageAt !== move.stageAt || this.#probedAt < local.stageSince + CLOSED_MS_MAX
+    );
+  }
+
   start(now: Instant): void {
     this.onLayout(now);
+    // Rule M9: An earlier boot may have passed a write on after the fence.
     for (const local of this.#moves.values()) local.wasDrained = false;
     this.#timer.start(now);
   }
@@ -130,13 +177,16 @@ export class BucketMover {
       const known = last?.move.startedAt === move.startedAt ? last : undefined;
       const { isFull = false, restarts = 0, liveSince = Infinity } = known ?? {};
       const copy = known && !mayHaveNewRows ? known.copy : this.#startCopy(now, bucket);
-      const wasDrained =
-        known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
+      const { wasDrained, stageSince } =
+        known?.move.stageAt === move.stageAt
+          ? known
+          : { wasDrained: this.isDrained(bucket), stageSince: now };
       const report = { reported: undefined, reportAt: now, readyAt: now };
       moves.set(bucket, {
         move,
         copy,
         wasDrained,
+        stageSince,
         isFull,
         restarts,
         liveSince,
@@ -153,9 +203,13 @@ export class BucketMover {
     this.#timer.update(now);
   }
 
-  /** The peer may have lost its disk, and with it the copies that it has acknowledged. */
-  onConnected(now: Instant): void {
+  onConnected(now: Instant, peer: NodeId, generation: number): void {
+    if (this.#generations.get(peer) === generation) return;
+    this.#generations.set(peer, generation);
     for (const [bucket, local] of this.#moves) {
+      local.reportAt = now;
+      // Rule M12: The peer may have lost its disk, and the copies that it has acknowledged.
+      if (!local.copy.sendsTo(peer)) continue;
       local.copy.close(now);
       local.copy = this.#startCopy(now, bucket);
       local.restarts++;
@@ -163,7 +217,9 @@ export class BucketMover {
     this.#timer.update(now);
   }
 
+  /** Call this for each write of a row, and when a row turns out to be damaged. */
   onWritten(now: Instant, row: RowAddress): void {
+    // Rule M1: The walk may have passed the row, and the copy would lack this write.
     if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(now, row);
   }
 
@@ -201,28 +257,29 @@ export class BucketMover {
     this.#probedAt = now;
   }
 
-  /** Merges a misplaced row if a move needs it. Returns false if that is not possible right now. */
-  store(partition: number, key: Key, record: Uint8Array): boolean {
-    const { layout, rows } = this.#deps;
-    if (targetOf(layout(), key) !== partition) return true;
-    return this.#isStored(key, rows.storeCopy(partition, key, record));
-  }
-
-  #isStored(key: Key, result: ReturnType<RowStore["storeCopy"]>): boolean {
-    const local = this.#moves.get(bucketOf(key));
-    if (local !== undefined && result === "full") local.isFull = true;
-    return result === "stored";
-  }
-
-  /** Merges a record into each row of its key that this member holds, now or after the switch. */
-  #receive(key: Key, record: Uint8Array): boolean {
-    const { self, writes } = this.#deps;
+  /** Merges each record into the rows that this member holds of its key, now or later. */
+  #receive(now: Instant, local: LocalMove, block: readonly BlockRow[], done: OnBlockStored): void {
+    const { self, rows, writes } = this.#deps;
     const layout = this.#deps.layout();
-    const [present, target] = [layout.partitioner.of(key), targetOf(layout, key)!];
-    const isStored =
-      !layout.isHolder(self, present) || this.#isStored(key, writes.merge(present, key, record));
-    const needsCopy = target !== present && layout.isHolder(self, target);
-    return isStored && (!needsCopy || this.store(target, key, record));
+    const copies: AddressedRecord[] = [];
+    for (const { key, record } of block) {
+      if (layout.catalogue.moveOf(key)?.startedAt !== local.move.startedAt) return done(now, false);
+      const [present, partition] = [layout.partitioner.of(key), targetOf(layout, key)!];
+      if (partition !== present && layout.isHolder(self, partition)) {
+        copies.push({ partition, key, record });
+      }
+      if (local.copy.isInPairs || !layout.isHolder(self, present)) continue;
+      const result = writes.merge(present, key, record);
+      if (result === "later") return done(now, false);
+      // Otherwise a full member may go on lacking this version, so that a full group can move.
+      local.isFull ||=
+        result === "full" && (local.move.newKind !== undefined || writes.hasFeed(key));
+    }
+    // Rule M2: The sender does not send an acknowledged row again.
+    const hasSpace = rows.storeCopies(copies, (at, isStored) =>
+      done(at, isStored && !local.isFull),
+    );
+    local.isFull ||= !hasSpace;
   }
 
   /** Whether the rows have every write of the bucket that this member knows. */
@@ -248,19 +305,14 @@ export class BucketMover {
   }
 
   #sinkFor(startedAt: number): PushSink | undefined {
-    const { layout, systemRows } = this.#deps;
     const [bucket] = [...this.#moves].find(([, { move }]) => move.startedAt === startedAt) ?? [];
     if (bucket === undefined) return undefined;
     return {
       job: this.#jobOf(bucket),
-      store: (now, rows, done) => {
-        for (const { key, record } of rows) {
-          if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return done(now, false);
-          if (!this.#receive(key, record)) return done(now, false);
-        }
-        systemRows.putVital("taken", new Uint8Array(1), (at, result) => {
-          done(at, result === "durable" && this.#moves.get(bucket)?.isFull !== true);
-        });
+      store: (now, block, done) => {
+        const local = this.#moves.get(bucket);
+        if (local?.move.startedAt === startedAt) this.#receive(now, local, block, done);
+        else done(now, false);
       },
     };
   }
@@ -269,7 +321,7 @@ export class BucketMover {
     const { self, config, layout, writes, send, isUp } = this.#deps;
     const isDown = (id: NodeId): boolean => id !== self && (!isUp(id) || this.isSilent(id));
     const down = layout().nodes.flatMap(({ id }) => (isDown(id) ? id : []));
-    // An absent member can have the only copy of a write to a Dynamo bucket.
+    // Rule M16: An absent member can have the only copy of a write to a Dynamo bucket.
     const mayLeaveOut = down.length > 0 && layout().catalogue.rules(bucket).isLinearizable;
     const absent =
       mayLeaveOut && this.#isEmpty(bucket) && writes.canMoveWithout(bucket, down) ? down : [];
@@ -279,7 +331,12 @@ export class BucketMover {
     if (summary === local.reported && now < local.reportAt) return;
     local.reported = summary;
     local.reportAt = now + config.repeatMs;
-    const report = { stageAt: local.move.stageAt, state, absent, ...writes.callFences(local.move) };
+    const boots = layout().nodes.flatMap(({ id: node }) => {
+      const generation = node === self ? this.#deps.generation() : this.#generations.get(node);
+      return generation === undefined ? [] : { node, generation };
+    });
+    const { stageAt } = local.move;
+    const report = { stageAt, state, absent, boots, ...writes.callFences(local.move) };
     for (const voter of allVoters(layout().voters)) send(voter, { kind: "move-report", ...report });
   }
 
@@ -289,10 +346,7 @@ export class BucketMover {
     return new BucketWalk(rows, bucket, layout().partitionCount, () => true).isDone;
   }
 
-  /**
-   * An absent member may have a log entry of the bucket that could be chosen after the switch. A
-   * term that begins after the fence rules that out. Returns true once each shared log has had one.
-   */
+  /** Returns true once each log that an absent member shares has had a term since the fence. */
   #completeLogs(
     now: Instant,
     { move, completedLogs }: LocalMove,
@@ -306,7 +360,22 @@ export class BucketMover {
       return isShared && !completedLogs.has(each);
     });
     for (const each of open) if (writes.completeLog(now, each)) completedLogs.add(each);
+    // Rule M17: An absent member may have an entry that could be chosen after the switch.
     return open.every((each) => completedLogs.has(each));
+  }
+
+  /** Whether this member can stand for one owner, as the sender and the recipient of its pairs. */
+  #isReadyForPairs(now: Instant, { move, stageSince }: LocalMove): boolean {
+    const { self, writes } = this.#deps;
+    const layout = this.#deps.layout();
+    // Rule M6: This member may lack a write for which it counts in the majority.
+    if (writes.isRecovering()) return false;
+    const targets = move.partition === undefined ? [...layout.epochs.keys()] : [move.partition];
+    // Rule M7: Recovery takes a partition without a tail for one that has no write to lose.
+    const unused = targets.filter((each) => {
+      return layout.isOwner(self, each) && !writes.ensureTail(now, each, stageSince);
+    });
+    return unused.length === 0;
   }
 
   #stateOf(now: Instant, bucket: string, local: LocalMove): MoveState {
@@ -317,6 +386,7 @@ export class BucketMover {
     if (copy.isDone) local.liveSince = Infinity;
     if (copy.hasLiveKeys) {
       local.liveSince = Math.min(local.liveSince, now);
+      // Rule M18: A declaration must not change a bucket that exists.
       if (now >= local.liveSince + TOMBSTONE_WAIT_MS) return "has-keys";
     }
     const isDamaged = copy.hasDamagedRows || writes.hasLostKeys();
@@ -324,8 +394,10 @@ export class BucketMover {
       move.stage === "copying"
         ? copy.isNearlyDone && !writes.hasHints(bucket)
         : copy.isDone && this.isDrained(bucket);
-    if (isReady && !isDamaged && !hasStaleRows(bucket)) {
+    const isSound = !isDamaged && (!copy.isInPairs || this.#isReadyForPairs(now, local));
+    if (isReady && isSound && !hasStaleRows(bucket)) {
       local.readyAt = now;
+      // Rule M9: This member may have passed a write on to one that has reported already.
       return move.stage === "fenced" && !wasDrained ? "needs-fence" : "ready";
     }
     if (now < Math.max(local.readyAt, copy.progressAt) + STALL_MS) return "working";

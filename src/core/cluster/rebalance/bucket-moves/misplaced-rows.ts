@@ -2,9 +2,7 @@
  * Erases the misplaced rows that a bucket move leaves behind: the old rows after a switch, and the
  * copies after a cancellation. A system row records the move after which none was left, so a member
  * also finds those of an earlier boot or of a restored disk.
- *
- * A later move could bring a misplaced row back into use. A member therefore blocks tombstone GC in
- * a bucket while it may have any.
+ * A member blocks tombstone GC in a bucket while it may have any.
  */
 import type { BackgroundJob } from "../../../base/background-scheduler.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
@@ -42,6 +40,7 @@ export class MisplacedRows {
   }
 
   mayHave(bucket: string): boolean {
+    // Rule M20: A misplaced row could outlive the tombstone of its value, and come back into use.
     return this.#pending.has(bucket) || this.#deps.layout().catalogue.moves.has(bucket);
   }
 

@@ -369,6 +369,9 @@ export class Refill {
     const waitsFor = new Set<NodeId>();
     const skipsAll = this.#skipsAllDownReplicas(now);
     const isBehind = this.#deps.isBehind();
+    const moves = [...layout.catalogue.moves.values()];
+    // Rule M14: A refill skips the copies of a bucket move, which may become the rows at any time.
+    const awaitsMove = moves.some(({ stage, ifEmpty }) => stage === "fenced" && !ifEmpty);
     const empty: RefillPlan[] = [];
     this.#plans = [];
     this.#remaining = 0;
@@ -381,7 +384,7 @@ export class Refill {
       this.#remaining++;
       if (now < (this.#blocked.get(partition)?.retryAt ?? now)) continue;
       const plan = this.#planPartition(now, partition, skipsAll, waitsFor);
-      if (plan === undefined || isBehind) continue;
+      if (plan === undefined || isBehind || awaitsMove) continue;
       (plan.sources.length === 0 ? empty : this.#plans).push(plan);
     }
     this.#waitsFor = waitsFor;

@@ -140,6 +140,7 @@ function kindChangeTo(settings: KindSettings): BucketSettingsChange {
 
 function nextLayout(layout: Layout, catalogue: Catalogue, hasNewEpochs = false): Layout {
   const epoch = layout.epoch + 1;
+  // Rule M10: A member must refuse the messages that were sent before a fence or a switch.
   const epochs = hasNewEpochs ? layout.epochs.map(() => epoch) : layout.epochs;
   return new Layout({ ...layout.data, epoch, epochs, catalogue });
 }
