@@ -4,6 +4,8 @@
  * new node replaces another one, because a join might not move that partition.
  *
  * The time runs from the agreement on the change until all partitions have moved.
+ *
+ * `benchMove` compares such a join with the move that shards a linearizable group.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -41,6 +43,7 @@ const VALUE_BYTES = 200;
 const ROW_BYTES = 250;
 const FILL = { keys: 500, callers: 4 };
 const ROUND_TRIP_MS = 30;
+const MOVE_LOAD_PER_SECOND = 300;
 const LOAD_SHARE = 0.3;
 const NORMAL_SAMPLE_SECONDS = 20;
 const CHANGE_SECONDS_MAX = 3_600;
@@ -74,6 +77,43 @@ export async function benchJoins(engine: string, keys: number): Promise<readonly
   return results;
 }
 
+/** Both run under the same load. The join replaces an owner of the group, and so has all rows. */
+export async function benchMove(engine: string, keys: number): Promise<string> {
+  const results: { name: string; seconds: number; cpuMs: number; failed: number }[] = [];
+  await withCluster(engine, async (cluster) => {
+    const seeds = [cluster.addresses[0]!];
+    await using store = await connect(seeds);
+    const bucket = store.bucket("rows", bytes);
+    await bucket.configure({ group: bucket.name });
+    await using load = await startMixedLoad(seeds, 5_000, VALUE_BYTES, bucket.name);
+    await fillBucket(keys, (items) => bucket.batch(items, { timeoutMs: 30_000 }));
+    const measure = async (name: string, run: (onStarted: () => void) => Promise<unknown>) => {
+      const ended = new AbortController();
+      let started: { at: number; cpuMs: number; paced: Promise<LoadSample> } | undefined;
+      await run(() => {
+        const paced = load.pace(MOVE_LOAD_PER_SECOND, CHANGE_SECONDS_MAX, ended.signal);
+        started = { at: performance.now(), cpuMs: cluster.totalCpuMs(), paced };
+      }).finally(() => ended.abort());
+      const seconds = (performance.now() - started!.at) / 1_000;
+      const cpuMs = cluster.totalCpuMs() - started!.cpuMs;
+      results.push({ name, seconds, cpuMs, failed: (await started!.paced).failed });
+      console.error(`${engine}, ${name}: ${seconds.toFixed(1)} s`);
+    };
+    await measure("join", (onStarted) => cluster.join({ replaces: "n2", onStarted }));
+    await cluster.awaitRemoval(2);
+    await measure("move", (onStarted) => {
+      onStarted();
+      return bucket.configure({ group: false });
+    });
+  });
+  const rows = results.map(({ name, seconds, cpuMs, failed }) => {
+    const figures = [keys / seconds, (1_000 * cpuMs) / keys, failed];
+    const share = (results[0]!.seconds / seconds).toFixed(2);
+    return [engine, name, share, ...figures.map((each) => each.toFixed(0))];
+  });
+  return table(["engine", "case", "of the join", "rows/s", "µs per row", "failed calls"], rows);
+}
+
 export function formatJoins(results: readonly JoinResult[]): string {
   const rows = results.map(({ engine, name, seconds, megabytesPerSecond, cpuUsPerRow, p99Ms }) => {
     const idle = results.find((each) => each.engine === engine && each.name === "idle")!;
@@ -90,6 +130,19 @@ export function formatJoins(results: readonly JoinResult[]): string {
     ["engine", "case", "s", "MB/s", "of idle", "µs per row: old, new", "p99 ms: before, during"],
     rows,
   );
+}
+
+function fillBucket(
+  count: number,
+  write: (items: readonly { type: "put"; key: string; value: Uint8Array }[]) => Promise<unknown>,
+): Promise<void> {
+  return inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
+    const items = Array.from({ length: FILL.keys }, (_, index) => {
+      const key = `key-${batch * FILL.keys + index}`;
+      return { type: "put", key, value: randomBytes(VALUE_BYTES) } as const;
+    });
+    await write(items);
+  });
 }
 
 async function joinUnderLoad(cluster: JoinedCluster): Promise<Join> {
@@ -136,13 +189,7 @@ class JoinedCluster extends ProcessCluster {
     const store = await connect([this.addresses[0]!]);
     const bucket = store.bucket("rows", bytes, { conflicts: "newest" });
     if (!sharded) await bucket.configure({ group: bucket.name });
-    await inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
-      const items = Array.from({ length: FILL.keys }, (_, index) => {
-        const key = `key-${batch * FILL.keys + index}`;
-        return { type: "put", key, value: randomBytes(VALUE_BYTES) } as const;
-      });
-      await bucket.batch(items, { w: "all", timeoutMs: 30_000 });
-    });
+    await fillBucket(count, (items) => bucket.batch(items, { w: "all", timeoutMs: 30_000 }));
     await store.close();
   }
 
@@ -174,6 +221,22 @@ class JoinedCluster extends ProcessCluster {
     await this.#apply(["--remove", `n${this.#last}`]);
     await this.kill(this.#last);
     rmSync(this.directory(this.#last), { recursive: true });
+  }
+
+  totalCpuMs(): number {
+    return sum(this.#cpuMs());
+  }
+
+  /** A replaced node exits once the change has ended. */
+  async awaitRemoval(index: number): Promise<void> {
+    const client = await RemoteClient.connect([this.addresses[0]!]);
+    for (; ; await sleep(POLL_INTERVAL_MS)) {
+      const report = await client.admin(nodeId("n0"), "layout.status", {}, 5_000);
+      if ("stages" in report && !report.isChanging) break;
+    }
+    await client.close();
+    await this.kill(index);
+    await this.#untilQuiet();
   }
 
   /** Restarts the nodes behind proxies. */

@@ -7,7 +7,7 @@ import { benchEmbedded, formatEmbedded, publishEmbedded } from "./embedded/embed
 import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs, publishJobs } from "./jobs.ts";
-import { benchJoins, formatJoins } from "./joins.ts";
+import { benchJoins, benchMove, formatJoins } from "./joins.ts";
 import { benchGroup } from "./large/group.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchMemory, MEMORY_PARTS } from "./memory.ts";
@@ -138,6 +138,11 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   async joins() {
     for (const engine of chosen.length > 0 ? chosen : ["log", "rocksdb"]) {
       console.log(formatJoins(await benchJoins(engine, flag("keys", 1_000_000))));
+    }
+  },
+  async moves() {
+    for (const engine of chosen.length > 0 ? chosen : ["log"]) {
+      console.log(await benchMove(engine, flag("keys", 1_000_000)));
     }
   },
   async large() {

@@ -25,9 +25,13 @@ export async function startMixedLoad(
   addresses: readonly string[],
   keys: number,
   valueBytes: number,
+  linearizableBucket?: string,
 ): Promise<MixedLoad> {
   const store = await connect(addresses);
-  const bucket = store.bucket(BUCKET, bytes, { conflicts: "newest" });
+  const bucket =
+    linearizableBucket === undefined
+      ? store.bucket(BUCKET, bytes, { conflicts: "newest" })
+      : store.bucket(linearizableBucket, bytes);
   const value = new Uint8Array(valueBytes).fill(0x67);
   const send: BenchTarget["send"] = (isPut, key, onResponse) => {
     (isPut ? bucket.put(keyName(key), value) : bucket.get(keyName(key))).then(
