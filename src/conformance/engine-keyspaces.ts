@@ -50,12 +50,20 @@ export function testKeyspaces(name: string, open: OpenHarness): void {
     await harness.close();
   });
 
-  void test(`${name}: plain keys stay in order while a keyspace grows and shrinks`, async () => {
+  for (const kind of ["plain", "tuple"] as const) testOrder(name, open, kind);
+  testKeyspaceScans(name, open);
+}
+
+function testOrder(name: string, open: OpenHarness, kind: "plain" | "tuple"): void {
+  const keyAt = (n: number): Key =>
+    kind === "plain" ? keyOf("a", `${n}`) : tupleKeyOf("a", [n % 7, n]);
+  void test(`${name}: ${kind} keys stay in order while a keyspace grows and shrinks`, async () => {
     const harness = await open();
     const { engine, close } = harness;
     const random = new Random("plain order");
     const rows = new Map<Key, Uint8Array>();
-    const all = Array.from({ length: 6_000 }, (_, i) => keyOf("a", `${(i * 7_919) % 6_000}`));
+    const length = kind === "plain" ? 6_000 : 1_500;
+    const all = Array.from({ length }, (_, i) => keyAt((i * 7_919) % length));
     for (const share of [1, 0.5, 0.05, 0.002, 0.1]) {
       for (const key of all) {
         const row = random.chance(share) ? new Uint8Array(1 + random.integer(60)) : undefined;
@@ -64,14 +72,16 @@ export function testKeyspaces(name: string, open: OpenHarness): void {
         engine.write([{ partition: PARTITION, key, row }], 0);
       }
       await harness.settle();
-      const { from, to } = prefixBounds("a/");
+      const { from, to } = prefixBounds(keyspaceOf(keyAt(0)));
       const listed = engine.range(PARTITION, from, to, false, all.length).map(({ key }) => key);
       assert.deepEqual(listed, [...rows.keys()].sort());
       for (let i = 0; i < 20; i++) assertRange(engine, rows, random, () => random.pick(all));
     }
     await close();
   });
+}
 
+function testKeyspaceScans(name: string, open: OpenHarness): void {
   void test(`${name}: a scan of a keyspace returns each stable row once`, async () => {
     const { engine, close } = await open();
     const write = (key: Key, row: Uint8Array | undefined): boolean =>

@@ -123,13 +123,6 @@ export class BTree<V> {
     return at > 0 || leaf.keys[0]! <= key ? leaf.values[at] : this.at(this.rank(key) - 1)?.[1];
   }
 
-  /** Returns the lowest key that is not below `key`. */
-  ceilingKey(key: string): string | undefined {
-    const leaf = this.#leafOf(key);
-    const at = leaf.keyIndex(key);
-    return at < leaf.keys.length ? leaf.keys[at] : this.at(this.rank(key))?.[0];
-  }
-
   /** Returns true if the key is new. Otherwise replaces its value, unless `keepsOld` is set. */
   set(key: string, value: V, keepsOld = false): boolean {
     const isNew = this.#insert(this.#root, key, value, keepsOld);

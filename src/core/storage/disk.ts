@@ -46,8 +46,16 @@ export interface Disk {
   freeBytes?(): number;
   /** Returns the files sorted by name. */
   list(): readonly FileEntry[];
-  /** Returns fewer bytes at the end of the file, and none past the end or for a missing file. */
-  read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE;
+  /**
+   * Returns fewer bytes at the end of the file, and none past the end or for a missing file. The
+   * result may be a part of `scratch`, which must have at least `length` bytes.
+   */
+  read(
+    file: string,
+    offset: number,
+    length: number,
+    scratch?: Uint8Array,
+  ): Uint8Array | typeof UNREADABLE;
   /** See `RowLoads.isSlow`. */
   readonly isSlow?: boolean;
   /**

@@ -277,6 +277,8 @@ export interface Engine extends EngineReader, CombinedWrites {
   readonly keepsOnlyKeys?: true;
   /** How much of a fixed limit on the size of all keys is in use, from 0 to 1. */
   readonly keyLimitShare?: number;
+  /** About how long a start after a crash takes. Undefined if that does not grow with the keys. */
+  readonly rebuildMs?: number;
   /** The part of `memoryBytes` that is on the JavaScript heap. */
   readonly heapBytes?: number;
   /**

@@ -11,7 +11,7 @@
 import { assert } from "../base/assert.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/keys/key.ts";
-import { areBytesBelow } from "./plain-key-order.ts";
+import { areBytesBelow } from "./key-order.ts";
 import {
   loadArray,
   loadNumbers,
@@ -19,6 +19,7 @@ import {
   type SavedArrays,
   saveNumbers,
 } from "./saved-arrays.ts";
+import { digitOf } from "./sort-keys.ts";
 
 const CHUNK_LOG2 = 20;
 export const CHUNK_BYTES: number = 1 << CHUNK_LOG2;
@@ -106,6 +107,19 @@ export class KeyArena {
     const at = start & (CHUNK_BYTES - 1);
     const length = (chunk[at]! << 8) | chunk[at + 1]!;
     return areBytesBelow(chunk, at + LENGTH_BYTES + shared, length - shared, bound, shared);
+  }
+
+  /** Reads the start of a key into the CPU's cache. The result has no meaning. */
+  touch(start: number): number {
+    return this.#chunks[start >>> CHUNK_LOG2]![start & (CHUNK_BYTES - 1)]!;
+  }
+
+  /** Returns the digit of a key from its byte `offset` on. */
+  digitAt(start: number, offset: number): number {
+    const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
+    const at = start & (CHUNK_BYTES - 1);
+    const length = (chunk[at]! << 8) | chunk[at + 1]!;
+    return digitOf(chunk, at + LENGTH_BYTES + offset, length - offset);
   }
 
   *save(): SavedArrays {

@@ -4,7 +4,7 @@
  */
 import { boundAfter, type KeyBounds, prefixBounds } from "../model/keys/key.ts";
 import { DAMAGED, type EngineReader, type RowEntry, type ScanSlice } from "./engine.ts";
-import { KEYS_END } from "./ordered-keys.ts";
+import { KEYS_END } from "./scan-ordered.ts";
 
 /** Reads the rows of one partition. The first position is empty. */
 export type SliceReader = (from: string, limit: number) => ScanSlice;

@@ -8,20 +8,17 @@
  *     starts            ID → arena offset       for a free ID, the next free ID
  *     arena             [length u16 | key] …    in chunks of 1 MiB
  *
- * Each partition has its own table, so tables stay small and resize quickly. Clients choose the
- * keys, so the hash is keyed (HalfSipHash-1-3) to prevent collision attacks.
- *
- * Ordered keys are found through `KeyspaceIndex` instead of the hash tables, because one partition
- * may hold millions of them. A walk visits them last.
+ * Each partition has one table for its plain keys and one for its ordered keys. A walk visits the
+ * ordered keys last and in key order, which makes a copy of them cheap to insert. Clients choose
+ * the keys, so the hash is keyed (HalfSipHash-1-3) to prevent collision attacks.
  */
 import { PagedUint32Array } from "../base/paged-array.ts";
 import { type HashSecret, halfSipHash } from "../base/hashes/half-siphash.ts";
 import { isOrdered, type Key } from "../model/keys/key.ts";
-import type { ScanPosition } from "./engine.ts";
+import type { RowAddress, ScanPosition } from "./engine.ts";
 import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";
 import { KeyArena } from "./key-arena.ts";
 import { KeyspaceIndex } from "./keyspace-index.ts";
-import { KEYS_END } from "./ordered-keys.ts";
 import { PartitionTable } from "./partition-table.ts";
 import { loadNumbers, type SavedArrays, saveNumbers } from "./saved-arrays.ts";
 
@@ -30,14 +27,11 @@ export const NO_KEY_ID = -1;
 export const FIRST_POSITION: ScanPosition = 0;
 
 export class KeyTable {
-  readonly keyspaces: KeyspaceIndex = new KeyspaceIndex({
-    keyOf: (_, keyId) => this.keyOf(keyId),
-    isBelow: ({ name }, keyId, bound) =>
-      this.#arena.isBelow(this.#starts.get(keyId), bound, name.length),
-  });
+  readonly keyspaces: KeyspaceIndex;
   #secret: HashSecret;
-  readonly #listsPlainKeys: boolean;
-  readonly #partitions: PartitionTable<HashTable> = new PartitionTable();
+  readonly #listsKeys: boolean;
+  readonly #plain: PartitionTable<HashTable> = new PartitionTable();
+  readonly #ordered: PartitionTable<HashTable> = new PartitionTable();
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
@@ -47,11 +41,24 @@ export class KeyTable {
   #lastKey: Key | undefined = undefined;
   #lastPartition = 0;
   #lastKeyId = NO_KEY_ID;
+  /** The last hash. A new key is looked up before it is added. */
+  #hashedKey: Key | undefined = undefined;
+  #hash = 0;
 
-  /** Without `listsPlainKeys`, `keyspaces` has only the ordered keys, which saves work. */
-  constructor(secret: HashSecret, { listsPlainKeys = true }: { listsPlainKeys?: boolean } = {}) {
-    this.#listsPlainKeys = listsPlainKeys;
+  /** Without `listsKeys`, `keyspaces` stays empty and no walk is possible, which saves work. */
+  constructor(secret: HashSecret, { listsKeys = true }: { listsKeys?: boolean } = {}) {
+    this.#listsKeys = listsKeys;
     this.#secret = secret;
+    const [arena, starts] = [this.#arena, this.#starts];
+    this.keyspaces = new KeyspaceIndex(
+      {
+        keyOf: (_, keyId) => this.keyOf(keyId),
+        isBelow: ({ name }, keyId, bound) => arena.isBelow(starts.get(keyId), bound, name.length),
+        touch: (keyId) => arena.touch(starts.get(keyId)),
+        digitAt: ({ name }, keyId, at) => arena.digitAt(starts.get(keyId), name.length + at),
+      },
+      secret,
+    );
   }
 
   get keyBytes(): number {
@@ -79,24 +86,40 @@ export class KeyTable {
 
   /** An exclusive upper bound of the partitions that have keys. */
   get partitions(): number {
-    return Math.max(this.#partitions.end, this.keyspaces.ordered.partitions);
+    return Math.max(this.#plain.end, this.#ordered.end);
   }
 
   find(partition: number, key: Key): number {
     if (key === this.#lastKey && partition === this.#lastPartition) return this.#lastKeyId;
-    return this.#remember(partition, key, this.#lookUp(partition, key));
+    const table = this.#tablesOf(key).get(partition)?.partOf(this.#hashOf(key));
+    const cell = table === undefined ? NO_CELL : this.#cellOf(table, key);
+    return this.#remember(partition, key, cell === NO_CELL ? NO_KEY_ID : table!.valueAt(cell));
+  }
+
+  /**
+   * Calls `visit` for each row, after it has read all their cells into the CPU's cache. Those reads
+   * do not depend on each other, so their cache misses overlap.
+   */
+  visitPrefetched<Row extends RowAddress>(rows: readonly Row[], visit: (row: Row) => void): void {
+    const hashes = rows.map(({ key }) => this.#hashOf(key));
+    const tables = rows.map(({ partition, key }, at) => {
+      return this.#tablesOf(key).get(partition)?.partOf(hashes[at]!);
+    });
+    for (let at = 0; at < rows.length; at++) this.#hash = tables[at]?.touch(hashes[at]!) ?? 0;
+    for (let at = 0; at < rows.length; at++) {
+      this.#hashedKey = rows[at]!.key;
+      this.#hash = hashes[at]!;
+      visit(rows[at]!);
+    }
   }
 
   /** Adds a key that is not in the table, and returns its ID. */
   add(partition: number, key: Key): number {
     const keyId = this.#allocateId();
     this.#starts.set(keyId, this.#arena.add(key));
-    if (!isOrdered(key)) {
-      const table =
-        this.#partitions.get(partition) ?? this.#partitions.set(partition, new HashTable());
-      table.add(halfSipHash(this.#secret, key), keyId);
-    }
-    if (this.#listsPlainKeys || isOrdered(key)) this.keyspaces.add(partition, key, keyId);
+    const tables = this.#tablesOf(key);
+    (tables.get(partition) ?? tables.set(partition, new HashTable())).add(this.#hashOf(key), keyId);
+    if (this.#listsKeys) this.keyspaces.add(partition, key, keyId);
     this.#count++;
     return this.#remember(partition, key, keyId);
   }
@@ -105,9 +128,9 @@ export class KeyTable {
   remove(partition: number, key: Key): number {
     const keyId = this.find(partition, key);
     if (keyId === NO_KEY_ID) return NO_KEY_ID;
-    const table = this.#partitions.get(partition);
-    if (!isOrdered(key)) table!.removeAt(this.#cellOf(table!, key));
-    if (this.#listsPlainKeys || isOrdered(key)) this.keyspaces.remove(partition, key, keyId);
+    const table = this.#tablesOf(key).get(partition)!.partOf(this.#hashOf(key));
+    table.removeAt(this.#cellOf(table, key));
+    if (this.#listsKeys) this.keyspaces.remove(partition, key, keyId);
     this.#arena.remove(this.#starts.get(keyId));
     this.#starts.set(keyId, this.#firstFree + 1);
     this.#firstFree = keyId;
@@ -126,23 +149,18 @@ export class KeyTable {
    */
   walk(partition: number, from: ScanPosition, limit: number, keyIds: number[]): ScanPosition {
     if (typeof from === "number") {
-      const next = this.#partitions.get(partition)?.walk(from, limit, keyIds) ?? NO_POSITION;
+      const next = this.#plain.get(partition)?.walk(from, limit, keyIds) ?? NO_POSITION;
       if (next !== NO_POSITION) return next;
     }
     const first = typeof from === "number" ? "" : from;
-    const { ordered } = this.keyspaces;
-    for (const [key, keyId] of ordered.range(partition, first, KEYS_END, false, limit + 1)) {
-      if (keyIds.length >= limit) return key;
-      keyIds.push(keyId);
-    }
-    return NO_POSITION;
+    return this.keyspaces.walkOrdered(partition, first, limit, keyIds) ?? NO_POSITION;
   }
 
   *save(): SavedArrays {
     yield saveNumbers(this.#secret.high, this.#secret.low, this.#count, this.#end, this.#firstFree);
     yield* this.#starts.views(this.#end);
     yield* this.#arena.save();
-    yield* this.#partitions.save((table) => table.save());
+    for (const tables of [this.#plain, this.#ordered]) yield* tables.save((table) => table.save());
     yield* this.keyspaces.save(this.#end);
   }
 
@@ -153,7 +171,7 @@ export class KeyTable {
     [this.#count, this.#end, this.#firstFree] = [saved.count, saved.end, saved.firstFree];
     yield* this.#starts.views(this.#end);
     yield* this.#arena.load();
-    yield* this.#partitions.load(() => HashTable.load());
+    for (const tables of [this.#plain, this.#ordered]) yield* tables.load(() => HashTable.load());
     yield* this.keyspaces.load(this.#end);
   }
 
@@ -164,15 +182,17 @@ export class KeyTable {
     return keyId;
   }
 
-  #lookUp(partition: number, key: Key): number {
-    const table = this.#partitions.get(partition);
-    const cell = table === undefined ? NO_CELL : this.#cellOf(table, key);
-    if (cell !== NO_CELL) return table!.valueAt(cell);
-    return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
+  #tablesOf(key: Key): PartitionTable<HashTable> {
+    return isOrdered(key) ? this.#ordered : this.#plain;
+  }
+
+  #hashOf(key: Key): number {
+    if (key !== this.#hashedKey) this.#hash = halfSipHash(this.#secret, (this.#hashedKey = key));
+    return this.#hash;
   }
 
   #cellOf(table: HashTable, key: Key): number {
-    const hash = halfSipHash(this.#secret, key);
+    const hash = this.#hashOf(key);
     for (let cell = table.first(hash); cell !== NO_CELL; cell = table.next(hash, cell)) {
       if (this.#arena.isAt(this.#starts.get(table.valueAt(cell)), key)) return cell;
     }

@@ -2,21 +2,20 @@
  * Groups the key IDs of a `KeyTable` by partition and keyspace, so that reading one bucket does
  * not visit the others.
  *
- *     plain keyspace     position → key ID      a typed array; free positions form a list
- *                        key IDs in key order   `PlainKeyOrder`
- *     ordered keyspace   key → key ID           `OrderedKeys`
+ *     position → key ID      free positions form a list
+ *     key IDs in key order   `KeyOrder`
  *
- * A key keeps its position until it is removed, so a walk visits each stable key exactly once. A
- * plain key costs about 10 bytes outside the garbage-collected heap, and reads do not use the
+ * A key keeps its position until it is removed, so a walk visits each stable key exactly once. The
+ * positions cost about 10 bytes per key, outside the garbage-collected heap. Lookups do not use the
  * index.
  */
 import { decodeBinaryString } from "../base/bytes.ts";
+import type { HashSecret } from "../base/hashes/half-siphash.ts";
 import { PagedUint32Array } from "../base/paged-array.ts";
-import { type Key, boundAfter, isOrdered, prefixBounds } from "../model/keys/key.ts";
+import { type Key, isOrdered, keyspaceOf } from "../model/keys/key.ts";
 import type { EngineStats } from "./engine.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
-import { KEYS_END, OrderedKeys } from "./ordered-keys.ts";
-import { PlainKeyOrder, type SortableKeyspace, type StoredKeys } from "./plain-key-order.ts";
+import { KeyOrder, needsOrder, type SortableKeyspace, type StoredKeys } from "./key-order.ts";
 import {
   loadArray,
   loadNumbers,
@@ -24,13 +23,13 @@ import {
   type SavedArrays,
   saveNumbers,
 } from "./saved-arrays.ts";
+import { KEYS_END } from "./scan-ordered.ts";
+import { type WorkCount, SORT_STEPS } from "./sort-keys.ts";
 
 /** The approximate heap size of the objects of one keyspace in one partition. */
-const KEYSPACE_BYTES = 320;
+const KEYSPACE_BYTES = 420;
 const FIRST_CAPACITY = 4;
 const NO_POSITION = -1;
-/** The number of ordered keys that are saved or loaded in one step. */
-const STEP_KEYS = 256;
 
 class Keyspace implements KeyspaceTotal, SortableKeyspace {
   readonly partition: number;
@@ -39,7 +38,7 @@ class Keyspace implements KeyspaceTotal, SortableKeyspace {
   bytes = 0;
   blocks: SortableKeyspace["blocks"] = undefined;
   /** A key ID, or for a free position, -2 minus the next free position. */
-  keyIds: Int32Array = new Int32Array(FIRST_CAPACITY);
+  readonly keyIds: PagedUint32Array = new PagedUint32Array(FIRST_CAPACITY);
   /** An exclusive upper bound of the positions in use. */
   end = 0;
   firstFree = NO_POSITION;
@@ -53,18 +52,24 @@ class Keyspace implements KeyspaceTotal, SortableKeyspace {
   insert(keyId: number): number {
     let position = this.firstFree;
     if (position === NO_POSITION) position = this.end++;
-    else this.firstFree = -2 - this.keyIds[position]!;
-    if (position === this.keyIds.length) {
-      const grown = new Int32Array(position + (position >> 1));
-      grown.set(this.keyIds);
-      this.keyIds = grown;
-    }
-    this.keyIds[position] = keyId;
+    else this.firstFree = -2 - (this.keyIds.get(position) | 0);
+    this.keyIds.set(position, keyId);
     return position;
   }
 
+  /** Appends up to `limit` key IDs, and returns the position at which to resume, if any. */
+  walk(from: number, limit: number, keyIds: number[], end: number = this.end): number | undefined {
+    for (let position = from; position < end; position++) {
+      const keyId = this.keyIds.get(position) | 0;
+      if (keyId < 0) continue;
+      if (keyIds.length >= limit) return position;
+      keyIds.push(keyId);
+    }
+    return undefined;
+  }
+
   free(position: number): void {
-    this.keyIds[position] = -2 - this.firstFree;
+    this.keyIds.set(position, -2 - this.firstFree);
     this.firstFree = position;
   }
 }
@@ -72,28 +77,30 @@ class Keyspace implements KeyspaceTotal, SortableKeyspace {
 type KeysById = Omit<StoredKeys<SortableKeyspace>, "handlesOf">;
 
 export class KeyspaceIndex {
-  readonly ordered: OrderedKeys<number> = new OrderedKeys();
   readonly #keyspaces = new KeyspaceTotals((partition, name) => new Keyspace(partition, name));
-  /** The positions of plain keys, by key ID. */
+  /** The positions of the keys, by key ID. */
   readonly #positions: PagedUint32Array = new PagedUint32Array();
-  readonly #order: PlainKeyOrder<Keyspace>;
+  readonly #order: KeyOrder<Keyspace>;
   readonly #stored: KeysById;
+  #isOrderDeferred = false;
 
-  constructor(stored: KeysById) {
+  constructor(stored: KeysById, secret: HashSecret) {
     this.#stored = stored;
-    this.#order = new PlainKeyOrder<Keyspace>({
-      ...stored,
-      handlesOf: ({ keyIds, end }) => [...keyIds.subarray(0, end)].filter((keyId) => keyId >= 0),
-    });
+    const handlesOf = (keyspace: Keyspace): number[] => {
+      const keyIds: number[] = [];
+      keyspace.walk(0, Infinity, keyIds);
+      return keyIds;
+    };
+    this.#order = new KeyOrder<Keyspace>({ ...stored, handlesOf }, secret);
   }
 
-  /** The memory for the order of plain keys. */
+  /** The memory for the order of the keys. */
   get orderBytes(): number {
     return this.#order.bytes;
   }
 
   get heapBytes(): number {
-    return this.ordered.heapBytes + this.#keyspaces.size * KEYSPACE_BYTES;
+    return this.#keyspaces.size * KEYSPACE_BYTES;
   }
 
   stats(partition: number): ReadonlyMap<string, EngineStats> {
@@ -103,11 +110,38 @@ export class KeyspaceIndex {
   /** Adds a new key, whose row has no bytes yet. */
   add(partition: number, key: Key, keyId: number): void {
     const keyspace = this.#keyspaces.add(partition, key, 1, 0);
-    if (isOrdered(key)) this.ordered.add(partition, key, keyId);
-    else {
-      this.#positions.set(keyId, keyspace.insert(keyId));
-      this.#order.add(keyspace, key, keyId);
+    this.#positions.set(keyId, keyspace.insert(keyId));
+    if (!this.#isOrderDeferred) this.#order.add(keyspace, key, keyId);
+  }
+
+  /**
+   * Leaves the keys of an empty index unsorted until `sort`, which is much faster than inserting
+   * each one in its place. Nothing may read the order meanwhile.
+   */
+  deferOrder(): void {
+    this.#isOrderDeferred = true;
+  }
+
+  /** Ends `deferOrder`. It yields the cost of each slice, and counts all keys in `progress`. */
+  *sort(progress: WorkCount): Generator<number, void> {
+    for (const keyspace of this.#keyspaces) {
+      const { name, keys, end } = keyspace;
+      yield 1;
+      if (!needsOrder(name, end)) {
+        progress.done += keys;
+        continue;
+      }
+      const handles = new Int32Array(keys);
+      for (let from = 0, count = 0; from < end; from += SORT_STEPS) {
+        const keyIds: number[] = [];
+        keyspace.walk(from, Infinity, keyIds, Math.min(from + SORT_STEPS, end));
+        handles.set(keyIds, count);
+        count += keyIds.length;
+        yield Math.min(SORT_STEPS, end - from);
+      }
+      yield* this.#order.sort(keyspace, handles, progress);
     }
+    this.#isOrderDeferred = false;
   }
 
   /** Records a change in the size of an existing key's row. */
@@ -118,11 +152,8 @@ export class KeyspaceIndex {
   /** Removes an existing key, whose bytes were already subtracted. */
   remove(partition: number, key: Key, keyId: number): void {
     const keyspace = this.#keyspaces.add(partition, key, -1, 0);
-    if (isOrdered(key)) this.ordered.remove(partition, key);
-    else {
-      keyspace.free(this.#positions.get(keyId));
-      this.#order.remove(keyspace, key, keyId);
-    }
+    keyspace.free(this.#positions.get(keyId));
+    this.#order.remove(keyspace, key, keyId);
   }
 
   /** Returns the keys and their IDs for `RangeReader.range`. */
@@ -133,7 +164,6 @@ export class KeyspaceIndex {
     isReverse: boolean,
     limit: number,
   ): (readonly [Key, number])[] {
-    if (isOrdered(from)) return this.ordered.range(partition, from, to, isReverse, limit);
     const keyspace = this.#keyspaces.find(partition, from);
     if (keyspace === undefined) return [];
     return this.#order
@@ -152,13 +182,20 @@ export class KeyspaceIndex {
     limit: number,
     keyIds: number[],
   ): number | undefined {
-    const keyspace = this.#keyspaces.get(partition, name);
-    if (keyspace === undefined) return undefined;
-    for (let position = from; position < keyspace.end; position++) {
-      const keyId = keyspace.keyIds[position]!;
-      if (keyId < 0) continue;
-      if (keyIds.length >= limit) return position;
-      keyIds.push(keyId);
+    return this.#keyspaces.get(partition, name)?.walk(from, limit, keyIds);
+  }
+
+  /** Like `walk`, for all ordered keyspaces in key order. A position is a key, and first empty. */
+  walkOrdered(partition: number, from: string, limit: number, keyIds: number[]): Key | undefined {
+    const names = [...this.#keyspaces.of(partition).keys()];
+    const first = keyspaceOf(from);
+    for (const name of names.filter((each) => each >= first && isOrdered(each)).sort()) {
+      const keyspace = this.#keyspaces.get(partition, name)!;
+      const [start, wanted] = [name === first ? from : name, Math.max(0, limit - keyIds.length)];
+      for (const keyId of this.#order.range(keyspace, start, KEYS_END, false, wanted + 1)) {
+        if (keyIds.length >= limit) return this.#stored.keyOf(keyspace, keyId) as Key;
+        keyIds.push(keyId);
+      }
     }
     return undefined;
   }
@@ -171,8 +208,8 @@ export class KeyspaceIndex {
       const { partition, name, keys, bytes, end, firstFree } = keyspace;
       yield saveNumbers(partition, keys, bytes, end, firstFree);
       yield* saveArray(Uint8Array.from(name, (character) => character.charCodeAt(0)));
-      yield* saveArray(keyspace.keyIds);
-      yield* isOrdered(name) ? this.#saveOrdered(keyspace) : this.#order.save(keyspace);
+      yield* keyspace.keyIds.views(end);
+      yield* this.#order.save(keyspace);
     }
   }
 
@@ -185,42 +222,8 @@ export class KeyspaceIndex {
       const name = decodeBinaryString(nameBytes, 0, nameBytes.length);
       const keyspace = this.#keyspaces.add(saved.partition, name, saved.keys, saved.bytes);
       [keyspace.end, keyspace.firstFree] = [saved.end, saved.firstFree];
-      keyspace.keyIds = yield* loadArray(Int32Array);
-      yield* isOrdered(name) ? this.#loadOrdered(keyspace) : this.#order.load(keyspace);
+      yield* keyspace.keyIds.views(saved.end);
+      yield* this.#order.load(keyspace);
     }
-  }
-
-  *#saveOrdered({ partition, name, keys }: Keyspace): SavedArrays {
-    let { from } = prefixBounds(name);
-    for (let left = keys; left > 0; left -= STEP_KEYS) {
-      const entries = this.ordered.range(
-        partition,
-        from,
-        KEYS_END,
-        false,
-        Math.min(left, STEP_KEYS),
-      );
-      yield new Int32Array(entries.map(([, keyId]) => keyId));
-      from = boundAfter(entries.at(-1)![0]);
-    }
-  }
-
-  *#loadOrdered(keyspace: Keyspace): SavedArrays {
-    for (let left = keyspace.keys; left > 0; left -= STEP_KEYS) {
-      const keyIds = new Int32Array(Math.min(left, STEP_KEYS));
-      yield keyIds;
-      yield this.#addOrdered(keyspace, keyIds);
-    }
-  }
-
-  /** Returns the total length of the keys. */
-  #addOrdered(keyspace: Keyspace, keyIds: Int32Array): number {
-    let bytes = 0;
-    for (const keyId of keyIds) {
-      const key = this.#stored.keyOf(keyspace, keyId) as Key;
-      this.ordered.add(keyspace.partition, key, keyId);
-      bytes += key.length;
-    }
-    return bytes;
   }
 }

@@ -5,11 +5,10 @@
  * Each key is stored next to its row in `RowSlabs`, without the name of its keyspace. Each keyspace
  * of a partition has its own index, so scanning one bucket does not visit the others:
  *
- *     plain keyspace     hash of the key → location      `HashTable`
- *                        locations in key order          `PlainKeyOrder`
- *     ordered keyspace   key → location                  `OrderedKeys`
+ *     hash of the key → location      `HashTable`
+ *     locations in key order          `KeyOrder`
  *
- * A lookup of a plain key reads one cell and one entry, and the garbage collector sees no object
+ * A lookup reads one cell and one entry, and the garbage collector sees no object
  * per key. Clients choose the keys, so the hash is keyed to prevent collision attacks.
  *
  * Each keyspace has its own secret. With a shared one, keys inserted in the scan order of another
@@ -36,9 +35,9 @@ import {
 import { HashTable, NO_POSITION, NO_CELL } from "./hash-table.ts";
 import { KeyspaceScanner } from "./keyspace-scanner.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
-import { OrderedKeys, scanOrdered } from "./ordered-keys.ts";
+import { scanOrdered } from "./scan-ordered.ts";
 import { PartitionTable } from "./partition-table.ts";
-import { PlainKeyOrder, type SortableKeyspace } from "./plain-key-order.ts";
+import { KeyOrder, type SortableKeyspace, type StoredKeys } from "./key-order.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
 import {
   DEAD_ENTRIES_MIN,
@@ -60,13 +59,11 @@ const PREFETCH_MAX = 128;
 const LOCATIONS = new Int32Array(PREFETCH_MAX);
 const [BEFORE, AFTER] = [{ ...NO_SUMMARY }, { ...NO_SUMMARY }];
 
-/** The cells of an ordered keyspace stay empty. */
 class Keyspace extends HashTable implements KeyspaceTotal, HashSecret, SortableKeyspace {
   /** The owner of this keyspace's entries in the slabs. */
   readonly id: number;
   readonly partition: number;
   readonly name: string;
-  readonly isOrdered: boolean;
   readonly high: number;
   readonly low: number;
   keys = 0;
@@ -78,7 +75,6 @@ class Keyspace extends HashTable implements KeyspaceTotal, HashSecret, SortableK
     this.id = id;
     this.partition = partition;
     this.name = name;
-    this.isOrdered = isOrdered(name);
     this.high = secret.high | 0;
     this.low = secret.low | 0;
   }
@@ -92,8 +88,7 @@ export class MemoryEngine implements Engine {
   /** The scanner of each partition, which is valid until its set of keyspaces changes. */
   readonly #scanners: Map<number, KeyspaceScanner> = new Map();
   #keyspaces: KeyspaceTotals<Keyspace> = this.#newKeyspaces();
-  #ordered: OrderedKeys<number> = new OrderedKeys();
-  #plainOrder: PlainKeyOrder<Keyspace> = this.#newPlainOrder();
+  #order: KeyOrder<Keyspace>;
   /** The ID of a key is the sequence of its entry, so that no key moves behind a running scan. */
   #index: RowIndex<number> = new RowIndex();
   #slabs: RowSlabs;
@@ -104,10 +99,11 @@ export class MemoryEngine implements Engine {
   #lastKey: Key | undefined = undefined;
   #lastPartition = 0;
   #lastKeyspace: Keyspace | undefined = undefined;
+  #lastTable: HashTable | undefined = undefined;
   #lastCell = NO_CELL;
   #lastLocation = NO_LOCATION;
   #lastRow: Uint8Array | undefined = undefined;
-  /** The rows of the last `prefetch`, their plain keyspaces and hashes, and the next one in use. */
+  /** The rows of the last `prefetch`, their keyspaces and hashes, and the next one in use. */
   #expected: readonly RowAddress[] = [];
   readonly #expectedKeyspaces: (Keyspace | undefined)[] = [];
   readonly #expectedHashes: Int32Array = new Int32Array(PREFETCH_MAX);
@@ -120,6 +116,7 @@ export class MemoryEngine implements Engine {
   constructor(events: EngineEvents, secret: HashSecret, slabBytesMax: number = Infinity) {
     this.#events = events;
     this.#secret = secret;
+    this.#order = this.#newOrder();
     this.#slabs = this.#newSlabs(slabBytesMax);
   }
 
@@ -137,14 +134,16 @@ export class MemoryEngine implements Engine {
     const count = Math.min(rows.length, PREFETCH_MAX);
     for (let i = 0; i < count; i++) {
       const { partition, key } = rows[i]!;
-      const keyspace = this.#keyspaces.find(partition, key);
-      keyspaces[i] = keyspace?.isOrdered === false ? keyspace : undefined;
+      const keyspace = (keyspaces[i] = this.#keyspaces.find(partition, key));
       if (keyspace !== undefined) hashes[i] = halfSipHash(keyspace, key, keyspace.name.length);
     }
-    for (let i = 0; i < count; i++) LOCATIONS[i] = keyspaces[i]?.touch(hashes[i]!) ?? 0;
     for (let i = 0; i < count; i++) {
-      const cell = keyspaces[i]?.first(hashes[i]!) ?? NO_CELL;
-      LOCATIONS[i] = cell === NO_CELL ? NO_LOCATION : keyspaces[i]!.valueAt(cell);
+      LOCATIONS[i] = keyspaces[i]?.partOf(hashes[i]!).touch(hashes[i]!) ?? 0;
+    }
+    for (let i = 0; i < count; i++) {
+      const table = keyspaces[i]?.partOf(hashes[i]!);
+      const cell = table?.first(hashes[i]!) ?? NO_CELL;
+      LOCATIONS[i] = cell === NO_CELL ? NO_LOCATION : table!.valueAt(cell);
     }
     for (let i = 0; i < count; i++) {
       if (LOCATIONS[i] !== NO_LOCATION) LOCATIONS[i] = this.#slabs.touch(LOCATIONS[i]!);
@@ -197,16 +196,11 @@ export class MemoryEngine implements Engine {
     isReverse: boolean,
     limit: number,
   ): readonly RangeRow[] {
-    if (!isOrdered(from)) {
-      const keyspace = this.#keyspaces.find(partition, from);
-      if (keyspace === undefined) return [];
-      return this.#plainOrder
-        .range(keyspace, from, to, isReverse, limit)
-        .map((location) => this.#entryAt(keyspace.name, location));
-    }
-    return this.#ordered
-      .range(partition, from, to, isReverse, limit)
-      .map(([key, location]) => ({ key, row: this.#slabs.rowAt(location) }));
+    const keyspace = this.#keyspaces.find(partition, from);
+    if (keyspace === undefined) return [];
+    return this.#order
+      .range(keyspace, from, to, isReverse, limit)
+      .map((location) => this.#entryAt(keyspace.name, location));
   }
 
   tree(partition: number): MerkleTree {
@@ -244,11 +238,12 @@ export class MemoryEngine implements Engine {
 
   /** Counts only live rows, so that a delete frees its bytes at once. */
   get memoryBytes(): number {
-    return this.#slabs.bytes + this.#keys * CELL_BYTES + this.#plainOrder.bytes + this.heapBytes;
+    const indexBytes = this.#keys * CELL_BYTES + this.#order.bytes + this.#index.bytes;
+    return this.#slabs.bytes + indexBytes + this.heapBytes;
   }
 
   get heapBytes(): number {
-    return this.#ordered.heapBytes + this.#index.bytes + this.#keyspaces.size * KEYSPACE_BYTES;
+    return this.#keyspaces.size * KEYSPACE_BYTES;
   }
 
   close(onClosed: () => void): void {
@@ -256,8 +251,7 @@ export class MemoryEngine implements Engine {
     this.#freeIds.length = 0;
     this.#scanners.clear();
     this.#keyspaces = this.#newKeyspaces();
-    this.#ordered = new OrderedKeys();
-    this.#plainOrder = this.#newPlainOrder();
+    this.#order = this.#newOrder();
     this.#index = new RowIndex();
     this.#slabs = this.#newSlabs(Infinity);
     this.#keys = 0;
@@ -295,8 +289,6 @@ export class MemoryEngine implements Engine {
     let location = NO_LOCATION;
     if (expected !== undefined) {
       location = this.#probe(expected, key, this.#expectedHashes[this.#expectedAt - 1]!);
-    } else if (keyspace?.isOrdered === true) {
-      location = this.#ordered.get(partition, key) ?? NO_LOCATION;
     } else if (keyspace !== undefined) {
       location = this.#probe(keyspace, key, halfSipHash(keyspace, key, keyspace.name.length));
     }
@@ -326,9 +318,11 @@ export class MemoryEngine implements Engine {
 
   #probe(keyspace: Keyspace, key: Key, hash: number): number {
     const keyStart = keyspace.name.length;
-    for (let cell = keyspace.first(hash); cell !== NO_CELL; cell = keyspace.next(hash, cell)) {
-      const location = keyspace.valueAt(cell);
+    const table = keyspace.partOf(hash);
+    for (let cell = table.first(hash); cell !== NO_CELL; cell = table.next(hash, cell)) {
+      const location = table.valueAt(cell);
       if (!this.#slabs.hasKey(location, key, keyStart)) continue;
+      this.#lastTable = table;
       this.#lastCell = cell;
       return location;
     }
@@ -355,11 +349,8 @@ export class MemoryEngine implements Engine {
     const keyspace = this.#keyspaces.add(partition, key, 1, key.length + row.length);
     const keyStart = keyspace.name.length;
     const location = this.#slabs.add(keyspace.id, key, keyStart, row);
-    if (keyspace.isOrdered) this.#ordered.add(partition, key, location);
-    else {
-      keyspace.add(halfSipHash(keyspace, key, keyStart), location);
-      this.#plainOrder.add(keyspace, key, location);
-    }
+    keyspace.add(halfSipHash(keyspace, key, keyStart), location);
+    this.#order.add(keyspace, key, location);
     this.#reindex(partition, key, NO_SUMMARY, summaryOf(partition, row), location);
     this.#keys++;
     this.#bytes += key.length + row.length;
@@ -381,9 +372,8 @@ export class MemoryEngine implements Engine {
     }
     this.#lastLocation = slabs.add(keyspace.id, key, keyspace.name.length, row);
     this.#reindex(partition, key, before, after, location, this.#lastLocation);
-    if (keyspace.isOrdered) this.#ordered.add(partition, key, this.#lastLocation);
-    else keyspace.setAt(this.#lastCell, this.#lastLocation);
-    this.#plainOrder.move(keyspace, key, location, this.#lastLocation);
+    this.#lastTable!.setAt(this.#lastCell, this.#lastLocation);
+    this.#order.move(keyspace, key, location, this.#lastLocation);
     slabs.remove(location);
     slabs.compact();
   }
@@ -392,14 +382,13 @@ export class MemoryEngine implements Engine {
     const { partition } = keyspace;
     const bytes = key.length + this.#slabs.rowLengthAt(location);
     this.#reindex(partition, key, this.#summaryAt(partition, location), NO_SUMMARY, location);
-    if (keyspace.isOrdered) this.#ordered.remove(partition, key);
-    else keyspace.removeAt(this.#lastCell);
+    this.#lastTable!.removeAt(this.#lastCell);
     if (this.#keyspaces.add(partition, key, -1, -bytes).keys === 0) {
       this.#keyspacesById[keyspace.id] = undefined;
       this.#freeIds.push(keyspace.id);
       this.#scanners.delete(partition);
     }
-    this.#plainOrder.remove(keyspace, key, location);
+    this.#order.remove(keyspace, key, location);
     this.#keys--;
     this.#bytes -= bytes;
     this.#lastLocation = NO_LOCATION;
@@ -430,20 +419,17 @@ export class MemoryEngine implements Engine {
     const key = (keyspace.name + userKey) as Key;
     const summary = this.#summaryAt(keyspace.partition, to);
     this.#reindex(keyspace.partition, key, summary, summary, from, to);
-    if (keyspace.isOrdered) {
-      this.#ordered.add(keyspace.partition, key, to);
-      return;
-    }
     const hash = halfSipHash(keyspace, userKey);
-    let cell = keyspace.first(hash);
-    while (cell !== NO_CELL && keyspace.valueAt(cell) !== from) cell = keyspace.next(hash, cell);
+    const table = keyspace.partOf(hash);
+    let cell = table.first(hash);
+    while (cell !== NO_CELL && table.valueAt(cell) !== from) cell = table.next(hash, cell);
     assert(cell !== NO_CELL, "the entry at location {} is not in the index", from);
-    keyspace.setAt(cell, to);
-    this.#plainOrder.move(keyspace, key, from, to);
+    table.setAt(cell, to);
+    this.#order.move(keyspace, key, from, to);
   }
 
-  #newPlainOrder(): PlainKeyOrder<Keyspace> {
-    return new PlainKeyOrder<Keyspace>({
+  #newOrder(): KeyOrder<Keyspace> {
+    const stored: StoredKeys<Keyspace> = {
       handlesOf: (keyspace) => {
         const locations: number[] = [];
         keyspace.walk(0, Infinity, locations);
@@ -452,7 +438,10 @@ export class MemoryEngine implements Engine {
       // Unlike `+`, a join returns a flat string, which is faster to compare.
       keyOf: ({ name }, location) => [name, this.#slabs.keyAt(location)].join(""),
       isBelow: ({ name }, location, bound) => this.#slabs.isKeyBelow(location, bound, name.length),
-    });
+      touch: (location) => this.#slabs.touch(location),
+      digitAt: (_, location, offset) => this.#slabs.digitAt(location, offset),
+    };
+    return new KeyOrder(stored, this.#secret);
   }
 
   #newSlabs(slabBytesMax: number): RowSlabs {

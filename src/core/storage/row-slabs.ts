@@ -15,7 +15,8 @@
  * sparse slab to the current slab, so no write takes long.
  */
 import { decodeBinaryString } from "../base/bytes.ts";
-import { areBytesBelow } from "./plain-key-order.ts";
+import { areBytesBelow } from "./key-order.ts";
+import { digitOf } from "./sort-keys.ts";
 
 export const NO_LOCATION = -1;
 
@@ -154,6 +155,13 @@ export class RowSlabs {
     const start = startOf(location);
     const length = keyLengthOf(words[(start >> 2) + 1]!);
     return areBytesBelow(bytes, start + HEADER_BYTES, length, bound, boundStart);
+  }
+
+  /** Returns the digit of the entry's key from its byte `offset` on. */
+  digitAt(location: number, offset: number): number {
+    const start = startOf(location) + HEADER_BYTES + offset;
+    const length = keyLengthOf(this.#lengthsAt(location)) - offset;
+    return digitOf(this.#slabOf(location).bytes, start, length);
   }
 
   /** Reads the start of an entry into the CPU's cache. The result has no meaning. */

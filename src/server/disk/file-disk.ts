@@ -129,7 +129,12 @@ export class FileDisk implements Disk {
       .sort((left, right) => (left.name < right.name ? -1 : 1));
   }
 
-  read(name: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
+  read(
+    name: string,
+    offset: number,
+    length: number,
+    scratch?: Uint8Array,
+  ): Uint8Array | typeof UNREADABLE {
     assert(!this.#isClosing, "cannot read from a closed disk");
     const file = this.#files.get(name);
     if (file === undefined) return EMPTY_BYTES;
@@ -137,7 +142,7 @@ export class FileDisk implements Disk {
     if (readLength <= 0) return EMPTY_BYTES;
     try {
       // A small read shares a pooled buffer, which is much cheaper than a separate allocation.
-      const { buffer, byteOffset } = Buffer.allocUnsafe(readLength);
+      const { buffer, byteOffset } = scratch ?? Buffer.allocUnsafe(readLength);
       const bytes = new Uint8Array(buffer, byteOffset, readLength);
       const descriptor = this.#descriptors.use(file);
       const startedAt = performance.now();

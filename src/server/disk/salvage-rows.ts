@@ -2,7 +2,7 @@
 import { boundAfter, type Key, type KeyBounds } from "../../core/model/keys/key.ts";
 import { DAMAGED, type Engine, type RangeRow } from "../../core/storage/engine.ts";
 import { LEAVES } from "../../core/storage/merkle-shape.ts";
-import { KEYS_END } from "../../core/storage/ordered-keys.ts";
+import { KEYS_END } from "../../core/storage/scan-ordered.ts";
 import { PartitionCursor } from "../../core/storage/partition-cursor.ts";
 import { leafKey, parseKey, rowKey } from "./engines/database-keys.ts";
 import type { DatabaseEntry } from "./engines/database.ts";

@@ -56,7 +56,7 @@ export class RecencyIndex {
   #firstExpiry = Infinity;
 
   constructor(secret: HashSecret) {
-    this.#table = new KeyTable(secret, { listsPlainKeys: false });
+    this.#table = new KeyTable(secret, { listsKeys: false });
   }
 
   /** The first key allocates a whole chunk of the key arena. */

@@ -2,12 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Key, keyOf } from "../../model/keys/key.ts";
 import type { LeafSlice, ScanPosition } from "../engine.ts";
+import { NO_POSITION } from "../hash-table.ts";
 import { KeyArena } from "../key-arena.ts";
+import { FIRST_POSITION } from "../key-table.ts";
 import { keyHash, leafOf } from "../merkle-tree.ts";
 import { rowDueAt } from "../due-row.fixture.ts";
 import { rowDigest } from "../row.ts";
 import { LogEngine } from "./log-engine.ts";
 import { OpenedEngine, OPTIONS, PlainDisk, recovered } from "./plain-disk.fixture.ts";
+import { type RecoveredSegments, recoverSegments } from "./recovery.ts";
 import type { ScrubResult } from "./scrub.ts";
 import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 
@@ -114,4 +117,53 @@ test("key index: a full key arena rejects new keys, and accepts other writes", (
   disk.settle();
   assert.deepEqual(results, ["durable", "full", "durable", "durable"]);
   assert.equal(engine.get(0, added), undefined);
+});
+
+test("key index: a rebuild sorts the keys once, in slices, and reports each step", (t) => {
+  const keys = Array.from({ length: 18_000 }, (_, n) => {
+    return `${["a,/", "b#/", "b/"][n % 3]}${(n * 7_919) % 18_000}` as Key;
+  });
+  const before = new OpenedEngine(new PlainDisk(), { segmentBytes: 50_000 });
+  for (const [n, key] of keys.entries()) {
+    before.put(0, key, Uint8Array.of(1));
+    if (n % 1_000 === 0) before.settle();
+  }
+  // This keyspace is small at the end, but has been large.
+  const removed = keys.filter((key) => key.startsWith("b/")).slice(5);
+  for (const key of removed) before.engine.write([{ partition: 0, key, row: undefined }], 0);
+  before.settle();
+  const disk = before.disk.copy();
+  const comparisons = t.mock.method(KeyArena.prototype, "isBelow").mock;
+  const shares = { load: new Set<number>(), rebuild: new Set<number>(), sort: new Set<number>() };
+  const pause = (resume: () => void): void =>
+    disk.pause(() => {
+      const { step, done, total } = progress();
+      shares[step].add(done / total);
+      resume();
+    });
+  let log: RecoveredSegments | undefined;
+  const progress = recoverSegments(disk, { ...OPTIONS, pause }, (found) => {
+    log = found as RecoveredSegments;
+  });
+  disk.settle();
+  assert.equal(comparisons.callCount(), 0);
+  for (const { size } of [shares.rebuild, shares.sort]) {
+    assert.ok(size > 2, "no report between 0 and 1");
+  }
+  assert.equal(progress().done, progress().total);
+  const table = log!.index.keys;
+  const expected = keys.filter((key) => !key.startsWith("b/")).sort();
+  const keyIds: number[] = [];
+  for (let position = FIRST_POSITION; position !== NO_POSITION;) {
+    position = table.walk(0, position, keyIds.length + 1_000, keyIds);
+  }
+  assert.deepEqual(
+    keyIds.slice(5).map((keyId) => table.keyOf(keyId)),
+    expected,
+  );
+  const digits = t.mock.method(KeyArena.prototype, "digitAt").mock;
+  assert.deepEqual(
+    [table.keyspaces.range(0, "b/", "b0", false, 9).length, digits.callCount()],
+    [5, 0],
+  );
 });

@@ -41,7 +41,7 @@ import { NOT_CACHED, RowCache } from "../row-cache.ts";
 import { isDeadRow } from "../row.ts";
 import { isDamagedSummary, isIndexed, leafFilter } from "../row-index.ts";
 import { rangesOf, readRanges } from "../key-order-scanner.ts";
-import { scanOrdered } from "../ordered-keys.ts";
+import { scanOrdered } from "../scan-ordered.ts";
 import type { StoreMark } from "../store-mark.ts";
 import {
   compactionDebt,
@@ -70,6 +70,8 @@ import type { LogEngineActivity } from "./activity.ts";
 
 /** The approximate memory per key for its index entries and its position in the log. */
 const INDEX_ENTRY_BYTES = 70;
+/** The CPU time of a rebuild, as `npm run bench -- starts` measures it. */
+const REBUILD_MS = { perKey: 0.002_2, perKeyByte: 0.000_02 };
 const ROW_CACHE_BYTES_DEFAULT: number = 16 * 1024 * 1024;
 /** Checking this many keys in memory takes as long as reading one row. */
 const KEYS_PER_ROW = 16;
@@ -443,7 +445,7 @@ export class LogEngine implements Engine {
   }
 
   get heapBytes(): number {
-    return this.#index.keys.keyspaces.heapBytes + this.#index.rows.bytes;
+    return this.#index.keys.keyspaces.heapBytes;
   }
 
   get keyLimitShare(): number {
@@ -452,7 +454,13 @@ export class LogEngine implements Engine {
 
   get memoryBytes(): number {
     const { count, keyBytes, keyspaces } = this.#index.keys;
-    return keyBytes + count * INDEX_ENTRY_BYTES + keyspaces.orderBytes + this.heapBytes;
+    const indexBytes = count * INDEX_ENTRY_BYTES + keyspaces.orderBytes + this.#index.rows.bytes;
+    return keyBytes + indexBytes + this.heapBytes;
+  }
+
+  get rebuildMs(): number {
+    const { count, keyBytes } = this.#index.keys;
+    return count * REBUILD_MS.perKey + keyBytes * REBUILD_MS.perKeyByte;
   }
 
   rowLength(partition: number, key: Key): number {

@@ -33,6 +33,7 @@ import {
 import { SegmentReader } from "./segment-reader.ts";
 import { Segments } from "./segments.ts";
 import { DAMAGED_SUMMARY, type RowSummary } from "../row-index.ts";
+import { PREFETCH_KEYS, type WorkCount } from "../sort-keys.ts";
 
 /**
  * The problems that recovery found. All counts are zero for a healthy log after a clean shutdown.
@@ -67,12 +68,21 @@ interface PendingEntry {
   readonly summary: RowSummary;
 }
 
+/** A step of a recovery counts the bytes of the saved index, the segments, or the keys. */
+export interface RecoveryProgress extends WorkCount {
+  readonly step: "load" | "rebuild" | "sort";
+  readonly total: number;
+}
+
+/** Returns a function that tells how far the recovery has come. */
 export function recoverSegments(
   disk: Disk,
   options: LogEngineOptions,
   recovered: (log: RecoveredSegments | { readonly problem: string }) => void,
-): void {
-  runInSlices(new LogRecovery(disk, options).run(), options.pause, recovered);
+): () => RecoveryProgress {
+  const recovery = new LogRecovery(disk, options);
+  runInSlices(recovery.run(), options.pause, recovered);
+  return () => recovery.progress;
 }
 
 type Problem = string | undefined;
@@ -82,6 +92,7 @@ const WINDOW_BYTES = 64 * 1024;
 const OFFSET_MAX = 0xffff_ffff;
 
 class LogRecovery {
+  progress: RecoveryProgress = { step: "rebuild", done: 0, total: 0 };
   readonly #disk: Disk;
   readonly #files: ReadonlyMap<string, number>;
   readonly #options: LogEngineOptions;
@@ -118,9 +129,8 @@ class LogRecovery {
       return { problem: newerFormatProblem("the manifest", this.#newerVersion) };
     }
     const numbers = this.#segmentNumbers();
-    for (const number of (yield* this.#loadSavedIndex(numbers)) ? [] : numbers) {
-      const isLast = number === numbers.at(-1);
-      const problem = yield* this.#load(number, isLast);
+    if (!(yield* this.#loadSavedIndex(numbers))) {
+      const problem = yield* this.#rebuild(numbers);
       if (problem !== undefined) return { problem };
     }
     this.#sealAfterLoss(numbers.at(-1) ?? 0);
@@ -166,10 +176,25 @@ class LogRecovery {
   /** Returns false if the index must be rebuilt. A saved index covers only listed segments. */
   *#loadSavedIndex(numbers: readonly number[]): SlicedTask<boolean> {
     if (this.#manifest?.segments.length !== numbers.length) return false;
-    const saved = yield* loadIndex(this.#disk, this.#options, this.#manifest, this.#files);
+    const files = this.#files;
+    this.progress = { step: "load", done: 0, total: files.get(SAVED_INDEX_FILE) ?? 0 };
+    const saved = yield* loadIndex(this.#disk, this.#options, this.#manifest, files, this.progress);
     if (saved === undefined) return false;
     [this.#segments, this.#index, this.#sequence] = [saved.segments, saved.index, saved.sequence];
     return true;
+  }
+
+  *#rebuild(numbers: readonly number[]): SlicedTask<Problem> {
+    const { keys } = this.#index;
+    keys.keyspaces.deferOrder();
+    for (const [done, number] of numbers.entries()) {
+      this.progress = { step: "rebuild", done, total: numbers.length };
+      const problem = yield* this.#load(number, number === numbers.at(-1));
+      if (problem !== undefined) return problem;
+    }
+    this.progress = { step: "sort", done: 0, total: keys.count };
+    yield* keys.keyspaces.sort(this.progress);
+    return undefined;
   }
 
   /**
@@ -236,15 +261,18 @@ class LogRecovery {
   }
 
   *#loadSegmentIndex(segment: Segment, isReadable: boolean): SlicedTask<boolean> {
+    const entries: PendingEntry[] = [];
     const visit: SegmentIndexVisitor = (partition, key, offset, listed, stored) => {
       // A removal has no row to read, so it is valid even if the segment is unreadable.
       const length = isReadable || listed === REMOVED_LENGTH ? listed : DAMAGED_LENGTH;
       const summary = isReadable ? stored : DAMAGED_SUMMARY;
-      this.#applyEntry(segment, { partition, key, offset, length, summary });
+      entries.push({ partition, key, offset, length, summary });
+      if (entries.length === PREFETCH_KEYS) this.#applyEntries(segment, entries.splice(0));
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
     };
     const fileBytes = this.#files.get(segment.indexFile) ?? 0;
     const lastSequence = yield* readSegmentIndex(this.#disk, segment, fileBytes, visit);
+    this.#applyEntries(segment, entries);
     if (lastSequence === undefined) return false;
     segment.isIndexed = true;
     this.#sequence = Math.max(this.#sequence, lastSequence);
@@ -305,7 +333,7 @@ class LogRecovery {
   }
 
   #applyEntries(segment: Segment, entries: readonly PendingEntry[]): void {
-    for (const entry of entries) this.#applyEntry(segment, entry);
+    this.#index.keys.visitPrefetched(entries, (entry) => this.#applyEntry(segment, entry));
   }
 
   #applyEntry(

@@ -103,7 +103,7 @@ test("saved index: equals the rebuilt index, also after further writes", (t) => 
 test("saved index: has a new version whenever its bytes change", () => {
   const bytes = closedStore(1, 2_000).bytes(SAVED_INDEX_FILE);
   const version = new Float64Array(bytes.slice(0, 8).buffer)[0];
-  assert.deepEqual([version, crc32c(bytes, 0, bytes.length, 0)], [1, 2_749_837_243]);
+  assert.deepEqual([version, crc32c(bytes, 0, bytes.length, 0)], [2, 1_627_313_645]);
 });
 
 test("saved index: is rebuilt if it is truncated, corrupt, reordered or unreadable", (t) => {

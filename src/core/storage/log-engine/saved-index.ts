@@ -11,6 +11,7 @@ import { ByteReader, ByteWriter, bytesEqual, EMPTY_BYTES } from "../../base/byte
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { loadNumbers, type SavedArrays, saveNumbers } from "../saved-arrays.ts";
+import type { WorkCount } from "../sort-keys.ts";
 import type { SlicedTask } from "./disk-task.ts";
 import { KeyIndex } from "./key-index.ts";
 import type { LogEngineOptions } from "./options.ts";
@@ -21,7 +22,7 @@ import { Segments } from "./segments.ts";
 
 export const SAVED_INDEX_FILE = "index";
 /** It is stored in the machine's byte order, so a file in the other order has another version. */
-const SAVED_INDEX_VERSION = 1;
+const SAVED_INDEX_VERSION = 2;
 const CHECKSUM_BYTES = 4;
 const SEGMENT_TAIL_BYTES = 4096;
 
@@ -64,12 +65,16 @@ export function* saveIndex(
   return "done";
 }
 
-/** Returns undefined if the index must be rebuilt. `files` has the length of each file. */
+/**
+ * Returns undefined if the index must be rebuilt. `files` has the length of each file, and
+ * `progress` counts the bytes that are loaded.
+ */
 export function* loadIndex(
   disk: Disk,
   options: LogEngineOptions,
   manifest: SegmentManifest,
   files: ReadonlyMap<string, number>,
+  progress: WorkCount,
 ): SlicedTask<IndexedSegments | undefined> {
   if (!files.has(SAVED_INDEX_FILE)) return undefined;
   const reader = new ChunkReader(disk, options.chunkBytes);
@@ -78,6 +83,7 @@ export function* loadIndex(
   for (; step.done !== true; step = loading.next()) {
     if (typeof step.value === "number") yield step.value;
     else if (!(yield* reader.fill(bytesOf(step.value)))) return undefined;
+    else progress.done += step.value.byteLength;
   }
   for (const segment of step.value?.segments ?? []) {
     if (files.get(segment.file) !== segment.end) return undefined;
@@ -177,7 +183,8 @@ function* chunksOf(arrays: SavedArrays, chunkBytes: number): Generator<Uint8Arra
 
 class ChunkReader {
   readonly #disk: Disk;
-  readonly #chunkBytes: number;
+  /** A new buffer for each chunk would double the memory that the garbage collector sees grow. */
+  readonly #scratch: Uint8Array;
   #offset = 0;
   #checksum = 0;
   /** The unread part of the current chunk. */
@@ -185,7 +192,7 @@ class ChunkReader {
 
   constructor(disk: Disk, chunkBytes: number) {
     this.#disk = disk;
-    this.#chunkBytes = chunkBytes;
+    this.#scratch = new Uint8Array(chunkBytes + CHECKSUM_BYTES);
   }
 
   /** Fills the array with the next bytes of the stream. Returns false if they are not intact. */
@@ -202,8 +209,12 @@ class ChunkReader {
   }
 
   #readChunk(): boolean {
-    const length = this.#chunkBytes + CHECKSUM_BYTES;
-    const bytes = this.#disk.read(SAVED_INDEX_FILE, this.#offset, length);
+    const bytes = this.#disk.read(
+      SAVED_INDEX_FILE,
+      this.#offset,
+      this.#scratch.length,
+      this.#scratch,
+    );
     if (bytes === UNREADABLE || bytes.length <= CHECKSUM_BYTES) return false;
     const end = bytes.length - CHECKSUM_BYTES;
     this.#offset += bytes.length;

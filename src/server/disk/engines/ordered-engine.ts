@@ -38,7 +38,7 @@ import {
   type ScanSlice,
 } from "../../../core/storage/engine.ts";
 import { keyHash, leafOf, type MerkleTree } from "../../../core/storage/merkle-tree.ts";
-import { KEYS_END, scanOrdered } from "../../../core/storage/ordered-keys.ts";
+import { KEYS_END, scanOrdered } from "../../../core/storage/scan-ordered.ts";
 import { type RowLoad, NOT_CACHED, RowCache } from "../../../core/storage/row-cache.ts";
 import { isIndexed, summaryOf, willBeDue } from "../../../core/storage/row-index.ts";
 import { errorMessage } from "../directory/directory-error.ts";

@@ -12,7 +12,7 @@ import { boundAfter, type KeyBounds } from "../../../core/model/keys/key.ts";
 import { DAMAGED } from "../../../core/storage/engine.ts";
 import type { ScrubResult } from "../../../core/storage/log-engine/scrub.ts";
 import { LEAVES } from "../../../core/storage/merkle-shape.ts";
-import { KEYS_END } from "../../../core/storage/ordered-keys.ts";
+import { KEYS_END } from "../../../core/storage/scan-ordered.ts";
 import { type Scrubbed, SLICES_PER_PAUSE } from "../scrub-schedule.ts";
 import { leafKey, parseKey, rowKey } from "./database-keys.ts";
 import type { OrderedEngine } from "./ordered-engine.ts";
