@@ -14,6 +14,7 @@ import { benchMemory, MEMORY_PARTS } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
 import { benchOpening, KEY_KINDS } from "./opening.ts";
 import { type RoundPlan, table } from "./report.ts";
+import { benchStarts, publishStarts } from "./starts.ts";
 import {
   type CaseResult,
   CASES,
@@ -156,6 +157,13 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   },
   async opening() {
     console.log(await benchOpening(select(chosen, KEY_KINDS), flag("keys", 1_000_000)));
+  },
+  async starts() {
+    for (const kind of select(chosen.length > 0 ? chosen : ["tuples"], ["tuples", "ttls"])) {
+      const report = await benchStarts(flag("keys", 6_500_000), kind === "ttls", values.baseline);
+      console.log(report);
+      if (isRecorded && chosen.length === 0 && values.baseline === undefined) publishStarts(report);
+    }
   },
   micro() {
     const rows = benchMicro().map((step) => [step.name, step.nanosecondsPerOperation.toFixed(0)]);
