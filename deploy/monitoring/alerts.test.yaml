@@ -186,6 +186,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="start-slow"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="start-slow"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeStartSlow, eval_time: 14m, exp_alerts: [] }
+      - alertname: GrammeStartSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A node has so many keys that it would start slowly after a crash.
+              runbook: docs/reference/alerts.md#grammestartslow
+
+  - interval: 1m
+    input_series:
       - series: gramme_disk_free_bytes{job="gramme", instance="db0"}
         values: 10x30
       - series: gramme_disk_free_bytes{job="gramme", instance="db1"}

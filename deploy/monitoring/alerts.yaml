@@ -171,6 +171,14 @@ groups:
           summary: "A node is out of memory, and stores no new keys."
           runbook: docs/reference/alerts.md#grammeoutofmemory
 
+      - alert: GrammeStartSlow
+        expr: max by (namespace, job) (gramme_problems{code="start-slow"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node has so many keys that it would start slowly after a crash."
+          runbook: docs/reference/alerts.md#grammestartslow
+
       - alert: GrammeDiskSpaceLow
         expr: gramme_disk_free_bytes / gramme_disk_size_bytes < 0.15
         for: 15m

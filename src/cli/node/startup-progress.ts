@@ -26,6 +26,7 @@ export class StartupProgress {
   readonly #steps: Set<string> = new Set();
   #refilled = 0;
   #waitMessage: string | undefined = undefined;
+  #loadMessage: string | undefined = undefined;
 
   constructor(id: string, pid: number | undefined) {
     this.#id = id;
@@ -35,6 +36,7 @@ export class StartupProgress {
   onEntry({ kind, message, refilled }: NodeLogEntry): void {
     if (STEP_KINDS.has(kind)) this.#steps.add(message);
     if (WAIT_KINDS.has(kind)) this.#waitMessage = message;
+    if (kind === "storage-opening") this.#loadMessage = message;
     if (typeof refilled === "number") this.#refilled = refilled;
   }
 
@@ -45,11 +47,13 @@ export class StartupProgress {
 
   /** A sentence that says what the node is doing. */
   get state(): string {
-    if (this.#isLoading) return `${this.#id} has not finished loading its program and its data.`;
+    if (this.#isLoading) {
+      return this.#loadMessage ?? `${this.#id} has not finished loading its program and its data.`;
+    }
     return this.#waitMessage ?? `${this.#id} is waiting for its peers.`;
   }
 
-  /** A node logs nothing while it loads, which can take minutes with much data or little CPU. */
+  /** Loading can take minutes with much data or little CPU. Only the log engine reports on it. */
   get #isLoading(): boolean {
     return this.#steps.size === 0 && this.#waitMessage === undefined;
   }

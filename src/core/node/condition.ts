@@ -118,6 +118,8 @@ export interface NodeCondition extends CoreCondition {
   readonly volatileHints: number;
   /** Whether the rows and indexes are close to their share of the memory, or fill it. */
   readonly isMemoryLow: boolean;
+  /** Whether the member has so many keys that a start after a crash would take long. */
+  readonly isStartSlow: boolean;
   /** Whether the member has just refused requests for lack of capacity. */
   readonly isOverloaded: boolean;
   /** Whether its machine has just given the member much less CPU time than it could use. */
@@ -163,6 +165,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   startsAlone: false,
   volatileHints: 0,
   isMemoryLow: false,
+  isStartSlow: false,
   isOverloaded: false,
   isCpuLow: false,
   recentReads: NO_REQUESTS,

@@ -61,7 +61,7 @@ import {
 import { randomActorId } from "./random-actor.ts";
 import { listQuarantined, quarantineData, nextQuarantinePath } from "./directory/quarantine.ts";
 import { verifyLayoutFile, layoutDigest } from "./directory/layout-file.ts";
-import { type OpenedEngine, openEngine } from "./open-engine.ts";
+import { type OnRecoveryProgress, type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./directory/boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./resolved-storage.ts";
@@ -80,6 +80,7 @@ export interface StorageOwner {
   readonly processes?: number;
   /** The memory budget of this process, from which the engine sizes its caches. */
   readonly memoryBytes?: number;
+  readonly onProgress?: OnRecoveryProgress;
 }
 
 interface NodeStorageParts {
@@ -190,7 +191,12 @@ export class NodeStorage {
       await finishDeletion(directory.path);
       const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
-      const opened = await openEngine(enginePath(directory, settings), settings, named.memoryBytes);
+      const opened = await openEngine(
+        enginePath(directory, settings),
+        settings,
+        named.memoryBytes,
+        named.onProgress,
+      );
       const engine = new LazyEngine(opened);
       const { mark: rows } = opened;
       const findings = [detectDataLoss(previous, opened), opened.findings]

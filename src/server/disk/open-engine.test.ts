@@ -28,3 +28,16 @@ test("openEngine: a new log takes little space with the default settings", async
   await opened.close();
   assert.deepEqual(sizes, [RESERVE_BYTES]);
 });
+
+test("openEngine: reports the progress of a recovery until it has ended", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const dir = temporaryDirectory(t);
+  const steps: string[] = [];
+  const settings = { ...STORAGE_DEFAULTS, dir };
+  const opening = openEngine(dir, settings, undefined, ({ step }) => steps.push(step));
+  t.mock.timers.tick(3_000);
+  const opened = await opening;
+  t.mock.timers.tick(10_000);
+  await opened.close();
+  assert.deepEqual(steps, ["sort"]);
+});

@@ -12,6 +12,7 @@ import { LogEngine } from "../../core/storage/log-engine/log-engine.ts";
 import { type LogEngineOptions, LOG_ENGINE_SIZES } from "../../core/storage/log-engine/options.ts";
 import {
   type RecoveryFindings,
+  type RecoveryProgress,
   type RecoveredSegments,
   recoverSegments,
 } from "../../core/storage/log-engine/recovery.ts";
@@ -70,17 +71,24 @@ const TAIL_CACHE_SHARE_MAX = 1 / 64;
 const MEMORY_BYTES_DEFAULT = 512 * 1024 * 1024;
 /** The engines ignore files whose names start with a dot. */
 const SCRUB_FILE = ".scrub";
+const PROGRESS_EVERY_MS = 2_000;
+
+/** It is called regularly while the log engine recovers, if that takes long. */
+export type OnRecoveryProgress = (progress: RecoveryProgress) => void;
 
 /** The engine sizes its caches from `memoryBytes`, which is the budget of the whole node. */
 export function openEngine(
   path: string,
   settings: StorageSettings,
   memoryBytes: number = MEMORY_BYTES_DEFAULT,
+  onProgress?: OnRecoveryProgress,
 ): Promise<OpenedEngine> {
   const { engine } = settings;
   const rowCacheBytes = Math.min(memoryBytes * ROW_CACHE_SHARE, ROW_CACHE_BYTES_MAX);
   const tailCacheBytes = Math.min(memoryBytes * TAIL_CACHE_SHARE_MAX, settings.tailCacheBytes);
-  if (engine === "log") return openLog(path, { ...settings, tailCacheBytes }, rowCacheBytes);
+  if (engine === "log") {
+    return openLog(path, { ...settings, tailCacheBytes }, rowCacheBytes, onProgress);
+  }
   const library =
     engine === "rocksdb"
       ? rocksDbEngine({ ...settings, memoryBytes })
@@ -141,13 +149,17 @@ async function openLog(
   path: string,
   settings: StorageSettings,
   rowCacheBytes: number,
+  onProgress: OnRecoveryProgress | undefined,
 ): Promise<OpenedEngine> {
   removeIfSparse(join(ensureDirectory(path), RESERVE_FILE));
   const disk = new FileDisk(path);
   const options = { ...logOptions(settings), rowCacheBytes };
+  let timer: NodeJS.Timeout | undefined;
   const log = await new Promise<RecoveredSegments | { readonly problem: string }>((recovered) => {
-    recoverSegments(disk, options, recovered);
+    const progress = recoverSegments(disk, options, recovered);
+    timer = setInterval(() => onProgress?.(progress()), PROGRESS_EVERY_MS).unref();
   });
+  clearInterval(timer);
   if ("problem" in log) {
     await new Promise((done) => disk.close(done));
     throw new DirectoryError(

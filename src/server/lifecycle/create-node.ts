@@ -26,9 +26,10 @@ import { OLDER_BOOT } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { Tick } from "../../net/tcp/tick.ts";
 import { type ResolvedSettings, initialLayout } from "../config/node-settings.ts";
-import { NodeStorage } from "../disk/node-storage.ts";
+import { NodeStorage, type StorageOwner } from "../disk/node-storage.ts";
 import { randomActorId } from "../disk/random-actor.ts";
 import type { NodeEvent } from "../runtime/events.ts";
+import type { StorageOpeningEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
 import { collectionBytesMaxOf, replyBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
 import type { NodeLog } from "../runtime/node-log.ts";
@@ -65,17 +66,19 @@ export function createNode(
 /** Resolves to undefined for an in-memory node. See `NodeStorage.open` for `memberId`. */
 export function openStorage(
   settings: ResolvedSettings,
+  onEvent: ((event: StorageOpeningEvent) => void) | undefined,
   memberId?: NodeId,
 ): Promise<NodeStorage | undefined> {
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
   const processes = processIndexOf(id) === 0 ? settings.processes : 1;
-  const owner = {
+  const owner: StorageOwner = {
     clusterId,
     nodeId: id,
     layout: describeLayout(settings),
     processes,
     memoryBytes: settings.maxMemory,
+    onProgress: (progress) => onEvent?.({ kind: "storage-opening", ...progress }),
   };
   return NodeStorage.open(storage, owner, memberId);
 }

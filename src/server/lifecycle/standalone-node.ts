@@ -69,7 +69,7 @@ export async function startStandaloneNode({
 }: StandaloneSettings = {}): Promise<StandaloneNode> {
   const settings = resolveStandaloneSettings(options);
   await loadTelemetry();
-  const opened = await openStorage(settings);
+  const opened = await openStorage(settings, onEvent);
   if (opened !== undefined) await rejectClusterMember(opened);
   const env = { tick: new Tick(), log: new NodeLog(settings.id) };
   const { host } = createHost(settings, env, 0, opened);

@@ -146,7 +146,7 @@ export async function startNode(
   // one creates it in step 4, after it has found its cluster.
   const isNew =
     settings.join.length > 0 && !(settings.storage && hasIdentityFile(settings.storage.dir));
-  const storage = isNew ? undefined : await openStorage(settings);
+  const storage = isNew ? undefined : await openStorage(settings, onEvent);
   let driver: StartupDriver | undefined;
   const resolver: NameResolver = options.resolver ?? new DnsResolver();
   const { signal, abort, dispose } = startupSignal(options.signal);

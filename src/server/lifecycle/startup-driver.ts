@@ -210,7 +210,7 @@ export class StartupDriver {
 
   async #reopen(memberId?: NodeId): Promise<void> {
     await this.close();
-    this.#storage = await openStorage(this.#context.settings, memberId);
+    this.#storage = await openStorage(this.#context.settings, this.#context.onEvent, memberId);
   }
 
   #ensureNode(): CreatedNode {

@@ -78,6 +78,12 @@ const BOOTS: Readonly<Record<BootReason, string>> = {
   exhausted: "continues with a new identity, because the old one has run out of key epochs",
 };
 
+const RECOVERY_STEPS: Readonly<Record<EventOf<"storage-opening">["step"], string>> = {
+  load: "is loading its saved index",
+  rebuild: "is rebuilding its index",
+  sort: "is sorting its keys",
+};
+
 /** A node rejects connections with these codes while it starts. */
 const STARTING_CODES: ReadonlySet<string> = new Set(["UNFOUNDED", "UNSETTLED"]);
 
@@ -136,6 +142,8 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     warn(`${self} was stalled for ${Math.round(lateMs)} ms. It may lack CPU time or memory.`),
 
   // Storage
+  "storage-opening": ({ step, done, total }, { self }) =>
+    info(`${self} ${RECOVERY_STEPS[step]}: ${Math.floor((100 * done) / Math.max(total, 1))} %.`),
   "storage-opened": ({ reason, findings }, { self }) => {
     const isUsual = (reason === "first" || reason === "clean") && findings === "";
     const found = findings === "" ? "" : ` It found in the data directory: ${findings}.`;

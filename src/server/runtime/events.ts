@@ -7,6 +7,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";
+import type { RecoveryProgress } from "../../core/storage/log-engine/recovery.ts";
 import type { OperationReport } from "../../net/admin-methods.ts";
 import type { AccessEvent, ClientFields } from "../../net/auth/access-events.ts";
 import type { ReloadEvent } from "../../net/fs/watched-files.ts";
@@ -36,6 +37,9 @@ export type StorageEvent = {
   readonly findings: string;
   readonly generation: number;
 };
+
+/** Emitted every few seconds while the log engine recovers. */
+export type StorageOpeningEvent = { readonly kind: "storage-opening" } & RecoveryProgress;
 
 /** The first exception from a read of the RocksDB, LMDB or custom engine since the node started. */
 export type StorageReadEvent = { readonly kind: "storage-read-failed"; readonly problem: string };
@@ -184,6 +188,7 @@ export type NodeEvent =
   | SlowRequestEvent
   | StorageEvent
   | ProblemEvent
+  | StorageOpeningEvent
   | StorageReadEvent
   | RestoreCheckEvent
   | ClusterEvent

@@ -119,6 +119,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   startsAlone: v.boolean(),
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
+  isStartSlow: v.boolean(),
   isOverloaded: v.boolean(),
   isCpuLow: v.boolean(),
   recentReads: REQUESTS,

@@ -95,6 +95,8 @@ const GRACE_MS = 1_000;
 /** After this time in one tick, gets are queued, so that a loop of them lets timers and I/O run. */
 const LOCAL_READS_MS_MAX = 1;
 
+/** A start is slow from 30 s on. It stays slow down to 27 s, so small changes do not count. */
+const SLOW_START_MS = { from: 30_000, until: 27_000 };
 const NO_WRITES: readonly RowWrite[] = [];
 
 /**
@@ -138,6 +140,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #busyMeter: BusyMeter = new BusyMeter();
   readonly #node: Node;
   readonly #engine: Engine;
+  #isStartSlow = false;
   readonly #identityStore: IdentityStore | undefined;
   readonly #tick: Tick;
   #drainMs: number;
@@ -389,6 +392,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
+    const slowMs = this.#isStartSlow ? SLOW_START_MS.until : SLOW_START_MS.from;
+    this.#isStartSlow = (this.#engine.rebuildMs ?? 0) >= slowMs;
     return {
       ...HEALTHY,
       id,
@@ -398,6 +403,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       isCpuLow: this.#busyMeter.isStarved(),
       ...this.#open.condition(),
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
+      isStartSlow: this.#isStartSlow,
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
       ...this.processCondition(),

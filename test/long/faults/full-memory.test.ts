@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { LogEngine } from "#src/core/storage/log-engine/log-engine.ts";
 import { Term } from "#src/core/commit-log/term.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { connect, text } from "#src/index.ts";
@@ -128,4 +129,18 @@ test("full memory: a node reports low memory once, with the next step", async (t
   const [started, ...others] = cluster.eventsOf(0, "problem-started");
   assert.deepEqual([started!.code, started!.severity, others], ["memory-low", "notice", []]);
   assert.match(started!.nextStep, /--max-memory.*gramme convert --engine rocksdb/);
+});
+
+test("many keys: a node whose start would be slow advises RocksDB", async (t) => {
+  const { cluster } = await LogCluster.start(t, 1);
+  let rebuildMs = 0;
+  // It would take over ten million keys.
+  t.mock.getter(LogEngine.prototype, "rebuildMs", () => rebuildMs);
+  const steps = [29_000, 30_000, 29_000, 20_000].map((ms) => {
+    rebuildMs = ms;
+    const { problems } = cluster.nodes[0]!.host.health.assess();
+    return problems.map(({ code, nextStep }) => `${code}: ${nextStep}`).join();
+  });
+  assert.deepEqual(steps, ["", steps[1], steps[1], ""]);
+  assert.match(steps[1]!, /^start-slow: .*gramme convert --engine rocksdb/);
 });

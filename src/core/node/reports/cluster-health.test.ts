@@ -236,6 +236,7 @@ test("cluster health: only warnings degrade the cluster", () => {
   assert.equal(judge(certificate(true), {}, {}), "degraded, certificate-expired n0");
   assert.equal(judge(certificate(false), {}, {}), "healthy, certificate-expiring n0");
   assert.equal(judge({ startsAlone: true }, {}, {}), "healthy, join-missing n0");
+  assert.equal(judge({ isStartSlow: true }, {}, {}), "healthy, start-slow n0");
   assert.equal(judge({ isMemoryLow: true }, {}, {}), "healthy, memory-low n0");
   assert.equal(judge({ isMemoryLow: true, full: "memory" }, {}, {}), "degraded, memory-full n0");
 });

@@ -537,6 +537,9 @@ class Assessment {
     if (member.startsAlone && this.#layout.processCounts.size > 1) {
       add("join-missing", "would start a second cluster if it lost its data");
     }
+    if (member.isStartSlow) {
+      add("start-slow", "has so many keys that a start after a crash takes half a minute or more");
+    }
     if (gcDelay !== "") add("tombstones-waiting", gcDelay);
   }
 

@@ -43,6 +43,7 @@ export type ProblemCode =
   | "node-starting"
   | "join-missing"
   | "memory-low"
+  | "start-slow"
   | "certificate-expiring"
   | "consumer-lagging"
   | "tombstones-waiting";
@@ -167,6 +168,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
       "With --bootstrap-expect, raise that number to 2.",
   ),
   "memory-low": kind("notice", "MemoryNearLimit", MORE_MEMORY),
+  "start-slow": kind(
+    "notice",
+    "StartSlow",
+    "Stop one node at a time, and run gramme convert --engine rocksdb, which rebuilds no index " +
+      "at a start.",
+  ),
   "certificate-expiring": kind("notice", "CertificateExpiresSoon", "Renew the certificate."),
   "consumer-lagging": kind(
     "notice",
