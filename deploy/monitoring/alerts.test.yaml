@@ -170,6 +170,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="group-large"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="sharding-unfinished"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeGroupNeedsSharding, eval_time: 14m, exp_alerts: [] }
+      - alertname: GrammeGroupNeedsSharding
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: A group is filling its nodes, or its sharding is unfinished.
+              runbook: docs/reference/alerts.md#grammegroupneedssharding
+
+  - interval: 1m
+    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="memory-low"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="memory-low"}

@@ -155,6 +155,14 @@ groups:
 
   - name: gramme-resources
     rules:
+      - alert: GrammeGroupNeedsSharding
+        expr: max by (namespace, job) (gramme_problems{code=~"group-large|sharding-unfinished"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A group is filling its nodes, or its sharding is unfinished."
+          runbook: docs/reference/alerts.md#grammegroupneedssharding
+
       - alert: GrammeMemoryNearLimit
         expr: max by (namespace, job) (gramme_problems{code="memory-low"}) > 0
         for: 15m

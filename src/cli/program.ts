@@ -106,6 +106,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "List buckets, and show or change their settings",
       load: async () => (await import("./kv/bucket.ts")).defineBucket,
     },
+    {
+      name: "group",
+      summary: "Shard a group that outgrows its nodes",
+      load: async () => (await import("./cluster/group.ts")).defineGroup,
+    },
   ],
   Monitoring: [
     {

@@ -197,6 +197,11 @@ interface AdminApi {
   "layout.resume": Audited<NoParams, LayoutCommandResult>;
   /** Suspends or resumes the replacement of dead nodes. */
   "layout.maintenance": Audited<{ readonly isOn: boolean }, LayoutCommandResult>;
+  /** Starts or ends the isolation of a group. See `core/model/ring/placement/isolation.ts`. */
+  "layout.isolate": Audited<
+    { readonly group: string; readonly isOn: boolean },
+    LayoutCommandResult
+  >;
   /** A standby calls this on each layout voter, every few seconds. */
   "layout.standby": Unaudited<Standby, NoParams>;
   /** Waits a bounded time for the node to adopt this epoch, and returns the node's epoch. */

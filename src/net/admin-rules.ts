@@ -91,6 +91,7 @@ export const BUCKET_SETTINGS_CHANGE: RuleSchema<BucketSettingsChange> = v.strict
   kind: v.nullish(v.picklist(BUCKET_KINDS)),
   conflicts: v.nullish(v.picklist(CONFLICT_RULES)),
   group: v.nullish(v.union([v.string(), v.literal(false)])),
+  sharded: v.nullish(v.boolean()),
   r: LEVEL,
   w: LEVEL,
   quorums: v.nullish(v.picklist(QUORUM_KINDS)),

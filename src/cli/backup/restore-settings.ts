@@ -75,9 +75,9 @@ export async function restoreKinds(
 
 /** A bucket that has keys cannot become a queue, so a queue needs its index first. */
 function neededByKeys(settings: BucketSettings): BucketSettings {
-  const { kind, conflicts, group, r, w, quorums } = settings;
+  const { kind, conflicts, group, sharded, r, w, quorums } = settings;
   const indexes = isQueue(settings) ? QUEUE_INDEXES : undefined;
-  return changedSettings({}, { kind, conflicts, group, r, w, quorums, indexes });
+  return changedSettings({}, { kind, conflicts, group, sharded, r, w, quorums, indexes });
 }
 
 function isSame(one: BucketSettings, other: BucketSettings): boolean {

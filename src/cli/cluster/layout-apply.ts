@@ -144,6 +144,21 @@ export async function setMaintenance(
   print(`The replacement of dead nodes is ${isOn ? "suspended" : "active"} from epoch ${epoch}.`);
 }
 
+/** Starts or ends the isolation of a group, and returns the epoch of that layout change. */
+export async function isolateGroup(
+  client: RemoteClient,
+  group: string,
+  isOn: boolean,
+): Promise<number> {
+  const result = await client.admin(
+    undefined,
+    "layout.isolate",
+    { group, isOn },
+    COMMAND_TIMEOUT_MS,
+  );
+  return agreedEpoch(result, "the command");
+}
+
 /** Returns the epoch at which the command takes effect. */
 async function controlChange(
   client: RemoteClient,
@@ -179,40 +194,14 @@ async function watchChange(
   isApplied: (layout: Layout) => boolean = () => true,
 ): Promise<void> {
   const startedAt = performance.now();
-  let respondedAt = startedAt;
-  const poll = async (): Promise<ClusterLayoutView> => {
-    const next = await ClusterLayoutView.fetch(client, timeoutMs);
-    const now = performance.now();
-    if (next.reports.size > 0) respondedAt = now;
-    if (now < respondedAt + NO_RESPONSE_TIMEOUT_MS) return next;
-    const remedy = "the change continues when the nodes return; check it with gramme layout";
-    throw new CommandError(
-      EXIT.unavailable,
-      "all nodes stopped responding after the change was committed",
-      remedy,
-    );
-  };
   let isStopped = false;
   void waitForStopSignal().then(() => (isStopped = true));
-  let view = await poll();
-  while (view.layout.epoch < epoch && !isStopped) {
-    await sleep(FAST_POLL_INTERVAL_MS);
-    view = await poll();
-  }
-  isStopped ||= !wait;
-  const progress = new ProgressLine();
-  while (view.progress !== undefined && !isStopped) {
-    const { copied, total } = view.progress;
-    const checked = view.transfers.reduce((sum, { checkedRows }) => sum + checkedRows, 0);
-    const parts = [formatCopied(view.progress)];
-    if (checked > 0) parts.push(`checked ${formatCount(checked, "row")}`);
-    if (view.isBlocked) parts.push("blocked");
-    const line = [...parts, ...view.waitReasons].join("; ");
-    progress.show(copied.bytes / Math.max(1, total.bytes), () => line);
-    await sleep(POLL_INTERVAL_MS);
-    view = await poll();
-  }
-  progress.end();
+  const view = await awaitChange(
+    client,
+    epoch,
+    timeoutMs,
+    (hasEpoch) => isStopped || (hasEpoch && !wait),
+  );
   const elapsedMs = Math.round(performance.now() - startedAt);
   const { layout } = view;
   const names = [...layout.processCounts.keys()].map(nodeName).join(" ");
@@ -232,6 +221,47 @@ async function watchChange(
   print(`cluster ${layout.clusterId} is ${formatChange(layout, view.progress)}`);
   if (layout.change.isPaused) return view.waitReasons.forEach(printStderr);
   printStderr("the change continues in the background; check it with gramme layout");
+}
+
+/** Shows the progress of a change until its end, or until `stops` returns true. */
+export async function awaitChange(
+  client: RemoteClient,
+  epoch: number,
+  timeoutMs: number,
+  stops: (hasEpoch: boolean) => boolean = () => false,
+): Promise<ClusterLayoutView> {
+  let respondedAt = performance.now();
+  const poll = async (): Promise<ClusterLayoutView> => {
+    const next = await ClusterLayoutView.fetch(client, timeoutMs);
+    const now = performance.now();
+    if (next.reports.size > 0) respondedAt = now;
+    if (now < respondedAt + NO_RESPONSE_TIMEOUT_MS) return next;
+    const remedy = "the change continues when the nodes return; check it with gramme layout";
+    throw new CommandError(
+      EXIT.unavailable,
+      "all nodes stopped responding after the change was committed",
+      remedy,
+    );
+  };
+  let view = await poll();
+  while (view.layout.epoch < epoch && !stops(false)) {
+    await sleep(FAST_POLL_INTERVAL_MS);
+    view = await poll();
+  }
+  const progress = new ProgressLine();
+  while (view.progress !== undefined && !stops(true)) {
+    const { copied, total } = view.progress;
+    const checked = view.transfers.reduce((sum, { checkedRows }) => sum + checkedRows, 0);
+    const parts = [formatCopied(view.progress)];
+    if (checked > 0) parts.push(`checked ${formatCount(checked, "row")}`);
+    if (view.isBlocked) parts.push("blocked");
+    const line = [...parts, ...view.waitReasons].join("; ");
+    progress.show(copied.bytes / Math.max(1, total.bytes), () => line);
+    await sleep(POLL_INTERVAL_MS);
+    view = await poll();
+  }
+  progress.end();
+  return view;
 }
 
 /** Describes the writes that are lost in the step from `before` to `after`. */

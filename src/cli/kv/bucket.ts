@@ -36,7 +36,8 @@ import { bucketOf } from "./scan.ts";
 
 type SettingName = (typeof SETTING_NAMES)[number];
 
-interface SetFlags extends ClusterFlags, Omit<BucketSettings, "ttlMs" | "journal" | "indexes"> {
+interface SetFlags
+  extends ClusterFlags, Omit<BucketSettings, "sharded" | "ttlMs" | "journal" | "indexes"> {
   readonly ttl?: number;
   readonly journal?: number;
   readonly journalMaxBytes?: number;
@@ -53,6 +54,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   kind: "kind",
   conflicts: "conflicts",
   group: "group",
+  sharded: "sharded",
   r: "r",
   w: "w",
   quorums: "quorums",
@@ -169,7 +171,6 @@ function defineSet(command: Command): void {
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
     ["gramme bucket set bank --group main", "a range can then cover all keys"],
     ["gramme bucket set orders --journal 1d", "a change feed can then resume from a cursor"],
-    ["gramme bucket set db0 --no-group", "shard Redis database 0"],
     ["gramme bucket set sessions --ttl 30m", "other settings stay as they are"],
   ]);
   command.action(setBucket);
@@ -215,7 +216,7 @@ function defineUnset(command: Command): void {
   clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
-    ["gramme bucket unset cache", "keep only kind, conflicts, r, w, quorums and group"],
+    ["gramme bucket unset cache", "keep only kind, conflicts, r, w, quorums, group and sharded"],
   ]);
   command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {
@@ -278,6 +279,7 @@ function formatSetting(settings: BucketSettings, name: SettingName): string {
     const { retentionMs, maxBytes = JOURNAL_BYTES_DEFAULT } = value;
     return `${formatQuantity(retentionMs, DURATION)}/${formatQuantity(maxBytes, SIZE)}`;
   }
+  if (value === true) return "yes";
   if (typeof value !== "number") return value || "-";
   if (name === "ttlMs") return formatQuantity(value, DURATION);
   return name === "maxBytes" ? formatQuantity(value, SIZE) : String(value);

@@ -10,7 +10,7 @@
  *     6  inspect, convert, backup, verify, restore, repair: corruption found
  *     7  version conflict
  *     8  status --check: the cluster is degraded
- *     9  import, export: something was left out, or the run was interrupted
+ *     9  import, export, group shard: something was left out, or the run was interrupted
  *
  * Not found, unavailable and unknown outcome have separate codes because scripts must treat them
  * differently. The first is a definite result, the second can be retried immediately, and the third

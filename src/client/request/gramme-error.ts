@@ -247,6 +247,7 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
     key: request.operation === "batch" ? batchKeysOf(request.body)[0]! : request.key,
     ...(code === "CONFLICT" ? conflictDetails(failure, request) : {}),
     ...(code === "VALUE_TOO_LARGE" ? largePartDetails(failure, request) : {}),
+    ...(code === "OUT_OF_MEMORY" || code === "DISK_FULL" ? fullGroupDetails(failure) : {}),
   });
 }
 
@@ -272,6 +273,16 @@ function largePartDetails({ context }: CallFailure, { operation }: ClientRequest
   if (operation !== "batch" || context.length === 0) return {};
   const remedy = "Split it, or give its large keys the same first part or hash tag";
   return { key: bytesToBinary(context), remedy };
+}
+
+/** The context has the group of the key, if it has one. More nodes alone would then not help. */
+function fullGroupDetails({ code, context }: CallFailure): ErrorDetails {
+  if (context.length === 0) return {};
+  const space = code === "DISK_FULL" ? "enlarge the volumes" : "raise --max-memory";
+  const command = `gramme group shard ${bytesToBinary(context)} --dry-run`;
+  return {
+    remedy: `Delete keys, ${space}, or shard the group: ${command} says how many nodes to add`,
+  };
 }
 
 /** Duplicates `Context.toString`, because importing `Context` here would create a cycle. */

@@ -120,6 +120,8 @@ export interface NodeCondition extends CoreCondition {
   readonly isMemoryLow: boolean;
   /** Whether the member has so many keys that a start after a crash would take long. */
   readonly isStartSlow: boolean;
+  /** The group that has most of the rows of a member which is short of space, or else empty. */
+  readonly largeGroup: string;
   /** Whether the member has just refused requests for lack of capacity. */
   readonly isOverloaded: boolean;
   /** Whether its machine has just given the member much less CPU time than it could use. */
@@ -166,6 +168,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   volatileHints: 0,
   isMemoryLow: false,
   isStartSlow: false,
+  largeGroup: "",
   isOverloaded: false,
   isCpuLow: false,
   recentReads: NO_REQUESTS,

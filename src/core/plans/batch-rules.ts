@@ -129,7 +129,7 @@ function checkRanges(env: CoordinatorEnv, { checks }: AtomicBatch): Failed | und
 }
 
 /** Whether only keys with the first part of `key` can match. */
-function isInSlotOf(key: Key, { paths, entries }: IndexSpan): boolean {
+export function isInSlotOf(key: Key, { paths, entries }: IndexSpan): boolean {
   if (paths[0] !== PARTITION_KEY_PATH || kindOf(key) !== "tuple" || !isValidKey(key)) return false;
   const first = encodeEntry(tupleOf(key).slice(0, 1));
   return entries.from >= first && entries.to <= first + AFTER_ALL;

@@ -6,12 +6,13 @@
  *     bucket      name · kind, conflicts, r, w, quorums (u8)
  *                 · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
- *                 · the database plus 1 (u8) · group
+ *                 · the database plus 1 (u8) · group · sharded (u8)
  *     group       0 (u8) if it is absent, 1 for false, or 2 and the name
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · movedAt, endedAt,
  *                 logFenceMs (varint) · count u8 · former placements … · move · failure
+ *                 · isIsolated (u8)
  *     former      the partition plus 1 (u16) · logFenceMs (varint)
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
  *                 empty text · 1 (u8) and the five settings of a new kind, or 0 · ifEmpty (u8)
@@ -69,6 +70,7 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     writer.u8((settings.database ?? -1) + 1);
     writer.u8(codeOf(BOOLEANS, group === undefined ? undefined : group !== false));
     if (group) writer.binary(group);
+    writer.u8(Number(settings.sharded === true));
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -93,6 +95,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       indexes: readIndexes(reader),
       database: readDatabase(reader),
       group: readChoice(reader, BOOLEANS) && readName(reader),
+      sharded: readFlag(reader),
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
@@ -152,6 +155,7 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
   }
   writer.u8(codeOf(MOVE_FAILURES, failure?.reason));
   if (failure !== undefined) writer.binary(failure.node);
+  writer.u8(Number(placement.isIsolated));
 }
 
 /** The fields must keep their order, because catalogues are compared as JSON. */
@@ -173,7 +177,8 @@ function readPlacement(reader: ByteReader): BucketPlacement {
   };
   const reason = readChoice(reader, MOVE_FAILURES);
   const failure = reason && { node: readName(reader) as NodeId, reason };
-  return { partition, movedAt, endedAt, logFenceMs, former, move, failure };
+  const isIsolated = readFlag(reader);
+  return { partition, movedAt, endedAt, logFenceMs, former, move, failure, isIsolated };
 }
 
 function readPartition(reader: ByteReader): number | undefined {

@@ -66,9 +66,14 @@ export function rangeAfter(query: RangeQuery, suffix: string): RangeQuery {
   return suffix < query.from ? query : { ...query, from: boundAfter(suffix) };
 }
 
+/** Whether the prefix of a range has the first part of its tuple keys, which chooses their slot. */
+export function isPrefixOfSlot(prefix: Key): boolean {
+  return kindOf(prefix) === "tuple" && !isKeyspace(prefix);
+}
+
 /** Returns an error message if the keys with this prefix are not in one partition. */
 export function checkRangePrefix(partitioner: Partitioner, prefix: Key): string | undefined {
-  if (kindOf(prefix) === "tuple" && !isKeyspace(prefix)) return undefined;
+  if (isPrefixOfSlot(prefix)) return undefined;
   if (partitioner.groupPartitionOf(prefix) !== undefined) return undefined;
   const bucket = bucketOf(prefix);
   return (

@@ -506,6 +506,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     "move-report",
     rebalanceEnvelope({
       kind: "move-report",
+      startedAt: 9,
       stageAt: 300,
       state: "ready",
       logFenceMs: 8,

@@ -60,6 +60,7 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, RegisterMessage>>({
   "move-report": {
     code: 16,
     fields: {
+      startedAt: varint,
       stageAt: varint,
       state: oneOf(MOVE_STATES),
       logFenceMs: varint,

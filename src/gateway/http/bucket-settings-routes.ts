@@ -54,7 +54,8 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "admin",
     name: "removeBucketSettings",
-    description: "Removes all settings of a bucket except kind, conflicts, r, w, quorums and group",
+    description:
+      "Removes all settings of a bucket except kind, conflicts, r, w, quorums, group and sharded",
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {

@@ -64,6 +64,13 @@ const LayoutReport = v.object({
   transfers: rules.list(LayoutTransfer),
 });
 
+const GroupUse = v.object({
+  bucket: v.string(),
+  kind: v.picklist(["range", "query", "batch", "script"]),
+  count: rules.COUNT,
+  agoMs: rules.COUNT,
+});
+
 const WorkReport = v.object({
   hints: HintReport,
   repair: RepairReport,
@@ -77,6 +84,7 @@ const WorkReport = v.object({
     bucket: v.string(),
     share: v.number(),
   }), rules.UNLIMITED),
+  groupUses: rules.list(GroupUse, rules.UNLIMITED),
 });
 
 const EventEntry = v.object({
@@ -412,6 +420,15 @@ export const METHOD_SCHEMAS = {
     permission: "admin",
     isAudited: true,
     params: v.strictObject({
+      isOn: v.boolean(),
+    }),
+    result: LayoutCommandResult,
+  },
+  "layout.isolate": {
+    permission: "admin",
+    isAudited: true,
+    params: v.strictObject({
+      group: v.string(),
       isOn: v.boolean(),
     }),
     result: LayoutCommandResult,

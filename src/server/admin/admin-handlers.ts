@@ -14,6 +14,7 @@ import {
   EMPTY_LOG_RECOVERY_REPORT,
   type LogRecoveryCommand,
 } from "../../core/commit-log/admin.ts";
+import { bucketsMovingWith } from "../../core/model/ring/changes/bucket-move.ts";
 import {
   revertChange,
   withBucketSettings,
@@ -22,7 +23,11 @@ import {
   withPause,
 } from "../../core/model/ring/changes/change-steps.ts";
 import { bucketOf, keyspace } from "../../core/model/keys/key.ts";
-import { hasTargetOf, stepTowards } from "../../core/model/ring/placement/desired-layout.ts";
+import {
+  hasTargetOf,
+  stepTowards,
+  withIsolation,
+} from "../../core/model/ring/placement/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/node-id.ts";
@@ -123,6 +128,8 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.maintenance": ({ isOn }) => queueChange((layout) => withMaintenance(layout, isOn)),
+    "layout.isolate": ({ group, isOn }) =>
+      queueChange((layout) => withIsolation(layout, group, isOn)),
     "layout.standby": (standby) => {
       host.input((node, now) => node.subsystems.layouts.onStandby(now, standby));
       return {};
@@ -162,6 +169,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
       sizes: [],
       incomingBytesPerSecond: 0,
       bucketMoves: [],
+      groupUses: [],
     }),
     "events.list": () => ({ events: [], kinds: [] }),
     "history.list": () => ({ readings: [] }),
@@ -184,6 +192,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.pause": layout,
     "layout.resume": layout,
     "layout.maintenance": layout,
+    "layout.isolate": layout,
     "layout.standby": () => ({}),
     "layout.await": () => ({ epoch: 0 }),
     "access.read": WITHOUT_TOKEN,
@@ -206,6 +215,7 @@ function reportWork(host: Host): AdminResult<"work.status"> {
     layout: truncateLayoutReport(host.layoutReport()),
     verified: host.node.verifiedPartitions(performance.now()),
     ...reportSizes(host),
+    groupUses: host.groupUses.list(performance.now()),
   };
 }
 
@@ -408,9 +418,17 @@ async function awaitMove(
   await adoptionWait(host)(hasEnded);
   if (host.state !== "running") return rejection("it has stopped");
   if (host.layout().epoch < epoch) return rejection("it has an old layout");
-  if (!hasEnded()) return { kind: "moving", share: host.subsystems.layouts.mover.shareOf(bucket) };
+  if (!hasEnded()) return { kind: "moving", share: movedShareOf(host, bucket) };
   const { movedAt, failure } = host.layout().catalogue.placementOf(bucket);
   return movedAt > epoch ? { kind: "moved", epoch: movedAt } : { kind: "canceled", failure };
+}
+
+/** While a group is sharded, the share is that of the rows of all its buckets. */
+function movedShareOf(host: Host, bucket: string): number {
+  const buckets = bucketsMovingWith(host.layout().catalogue, bucket);
+  const moves = reportSizes(host).bucketMoves.filter((each) => buckets.includes(each.bucket));
+  const all = moves.reduce((sum, { keys }) => sum + keys, 0);
+  return all === 0 ? 1 : moves.reduce((sum, { keys, share }) => sum + keys * share, 0) / all;
 }
 
 /** Returns undefined if nothing changes, and the voters need not confirm that. */

@@ -1,4 +1,6 @@
 /** Decides whether this node and its peers have the disk space and the memory for a write. */
+import { bucketOf } from "../../core/model/keys/key.ts";
+import { allGrouped } from "../../core/model/ring/groups.ts";
 import { type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import type { Node } from "../../core/node/node.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
@@ -13,6 +15,8 @@ import type { IdentityStore } from "./host-deps.ts";
 
 /** With less free space than this, the next few writes would fill the disk. */
 const DEVICE_FULL_BYTES = 64 * 1024;
+/** A node's rows include those of its indexes, journals and logs, so a half would be too much. */
+const LARGE_GROUP_SHARE = 1 / 3;
 
 interface FreeSpaceDeps {
   readonly engine: Engine;
@@ -27,6 +31,7 @@ export class FreeSpace {
   readonly #deps: FreeSpaceDeps;
   /** Whether the file system had no space at the last check. The engine learns that by a write. */
   isDeviceFull = false;
+  #deviceFreeBytes = Infinity;
 
   constructor(deps: FreeSpaceDeps) {
     this.#deps = deps;
@@ -34,8 +39,28 @@ export class FreeSpace {
 
   /** Asks the file system, and updates `isDeviceFull`. */
   measure(): void {
-    const space = this.#deps.identityStore?.measureSpace();
-    this.isDeviceFull = space !== undefined && space.freeBytes < DEVICE_FULL_BYTES;
+    this.#deviceFreeBytes = this.#deps.identityStore?.measureSpace()?.freeBytes ?? Infinity;
+    this.isDeviceFull = this.#deviceFreeBytes < DEVICE_FULL_BYTES;
+  }
+
+  /** See `NodeCondition.largeGroup`. A disk is short of space once the group could not double. */
+  largeGroup(isMemoryLow: boolean): string {
+    if (this.#deps.isStopped()) return "";
+    const { engine, node } = this.#deps;
+    const { bytes: allBytes } = engine.stats();
+    const isShort = (bytes: number): boolean =>
+      isMemoryLow || this.shortage !== null || bytes > this.#deviceFreeBytes;
+    if (!isShort(allBytes)) return "";
+    const { layout } = node();
+    const sizes = new Map<string, number>();
+    for (const partition of new Set(allGrouped(layout).map((each) => each.partition))) {
+      for (const [name, { bytes }] of engine.keyspaces(partition)) {
+        const group = layout.catalogue.groupOf(bucketOf(name));
+        if (group !== undefined) sizes.set(group, (sizes.get(group) ?? 0) + bytes);
+      }
+    }
+    const [group = "", bytes = 0] = [...sizes].sort(([, one], [, other]) => other - one)[0] ?? [];
+    return bytes > LARGE_GROUP_SHARE * allBytes && isShort(bytes) ? group : "";
   }
 
   /** The resource that this node lacks for writes that add data, if any. */

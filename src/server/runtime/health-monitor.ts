@@ -120,6 +120,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
   isStartSlow: v.boolean(),
+  largeGroup: v.string(),
   isOverloaded: v.boolean(),
   isCpuLow: v.boolean(),
   recentReads: REQUESTS,

@@ -31,6 +31,7 @@ import { KeepAlive } from "../../net/tcp/keep-alive.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import type { Tick } from "../../net/tcp/tick.ts";
 import type { NodeEvent } from "./events.ts";
+import type { GroupUses } from "../../core/node/reports/group-uses.ts";
 import type { HotKeys } from "./hot-keys.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { SlowRequests } from "./slow-requests.ts";
@@ -93,6 +94,7 @@ interface RequestHost {
   readonly requestTimeoutMs: number;
   readonly log: NodeLog;
   readonly hotKeys: HotKeys;
+  readonly groupUses: GroupUses;
   readonly slowRequests: SlowRequests;
   readonly space: FreeSpace;
   wallMs(): number;
@@ -281,6 +283,7 @@ export class HostRequests {
   ): number {
     const arrival = (this.#arrival ??= { at: performance.now() });
     this.#host.hotKeys.onRequest(arrival.at, request);
+    this.#host.groupUses.onRequest(arrival.at, request);
     const id = this.#open.nextId();
     const rowBytes = this.#host.loadedBytesOf(request);
     const valueBytes = heldBytes(request);

@@ -58,6 +58,7 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
+import { GroupUses } from "../../core/node/reports/group-uses.ts";
 import { HotKeys } from "./hot-keys.ts";
 import { KeySurveys } from "./key-survey.ts";
 import type { NodeLog } from "./node-log.ts";
@@ -111,6 +112,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly history: ReadingHistory = new ReadingHistory(() => takeReading(this));
   readonly requests: RequestStats = new RequestStats();
   readonly hotKeys: HotKeys = new HotKeys();
+  readonly groupUses: GroupUses = new GroupUses(() => this.layout());
   readonly slowRequests: SlowRequests;
   readonly keySurveys: KeySurveys = new KeySurveys(this);
   readonly actor: HostDeps["actor"];
@@ -206,6 +208,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.programs = new ProgramRuns(this, {
       valueBytesMax: deps.config.valueBytesMax,
       onCall: (key, isWrite) => this.hotKeys.count(this.#inputAt, key, isWrite),
+      onSeveralSlots: (key) => this.groupUses.count(this.#inputAt, key, "script"),
       checkSpace: (key, call) =>
         this.space.isAnyNodeFull ? this.space.check(commandRequest(key, call)) : undefined,
       rejection: () => this.#rejection(),
@@ -390,6 +393,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if ((this.probesIdleDisk || core?.stalledWriteMs !== 0) && this.#canProbeDisk) {
       this.input((node, now) => node.subsystems.load.disk.probeIfIdle(now));
     }
+    const isMemoryLow = this.#stopped === undefined && this.memory.checkLow();
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
     const slowMs = this.#isStartSlow ? SLOW_START_MS.until : SLOW_START_MS.from;
@@ -402,8 +406,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       full: this.space.shortage,
       isCpuLow: this.#busyMeter.isStarved(),
       ...this.#open.condition(),
-      isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       isStartSlow: this.#isStartSlow,
+      isMemoryLow,
+      largeGroup: this.space.largeGroup(isMemoryLow),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
       ...this.processCondition(),

@@ -14,6 +14,7 @@
 import { getHeapStatistics } from "node:v8";
 import { isReserved } from "../../core/model/buckets/catalogue.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
+import { COPY_MEMORY_SHARE } from "../../core/node/reports/sharding-plan.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";
 import {
@@ -28,7 +29,7 @@ import { BufferBudget } from "./buffer-budget.ts";
 const CLIENT_WRITES_SHARE = 0.4;
 const ROWS_SHARE = 0.5;
 /** Memory is low from 80 % of full on. It stays low down to 70 %, so small changes do not count. */
-const LOW = { from: 0.8, until: 0.7 };
+const LOW = { from: COPY_MEMORY_SHARE, until: 0.7 };
 const JOURNALS_KEPT = { share: 0.02, bytesMax: 8 * 1024 * 1024 };
 /** Above this share, the indexes of collections that are not in use are dropped. */
 const COLLECTIONS_SHARE = 0.1;
@@ -120,7 +121,7 @@ export class MemoryBudget {
   allows(writes: readonly RowWrite[], isCopy = false): boolean {
     // Only an index build writes index rows on their own. It must leave space for clients.
     const isIndexBuild = writes[0]?.partition === INDEX_PARTITION;
-    const share = isIndexBuild || isCopy ? CLIENT_WRITES_SHARE * LOW.from : ROWS_SHARE;
+    const share = isIndexBuild || isCopy ? CLIENT_WRITES_SHARE * COPY_MEMORY_SHARE : ROWS_SHARE;
     return !this.#exceeds(share) || writes.every((write) => this.#isExempt(write));
   }
 

@@ -28,6 +28,8 @@ export interface ProgramStore {
   call(key: Key, call: CommandCall, mayWrite: boolean): CallProgress<ReplyOutcome>;
   /** After a failure, the run must end. */
   list(query: ListQuery, mayWrite: boolean): ListedKeys | Failed;
+  /** Reports a program that would fail if the bucket of this key were sharded. */
+  onSeveralSlots(key: Key): void;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
   hold(bytes: number): Failed | undefined;
   /** Returns a promise while other runs hold too many large writes. Call it again afterward. */

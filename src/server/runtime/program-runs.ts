@@ -27,6 +27,7 @@ interface ProgramHost {
 interface ProgramRunsDeps {
   readonly valueBytesMax: number;
   readonly onCall: (key: Key, isWrite: boolean) => void;
+  readonly onSeveralSlots: ProgramStore["onSeveralSlots"];
   readonly checkSpace: (key: Key, call: CommandCall) => Failed | undefined;
   /** Returns the failure of a call after the node has stopped. */
   readonly rejection: () => Failed;
@@ -46,7 +47,7 @@ export class ProgramRuns {
 
   async run({ run, key, program }: Extract<CoreEvent, { kind: "program-due" }>): Promise<void> {
     const host = this.#host;
-    const { valueBytesMax, onCall, checkSpace, rejection } = this.#deps;
+    const { valueBytesMax, onCall, onSeveralSlots, checkSpace, rejection } = this.#deps;
     if (host.state === "stopped") return;
     const account = host.memory.buffers.open(() => {});
     const hold = (bytes: number): Failed | undefined => {
@@ -88,6 +89,7 @@ export class ProgramRuns {
     const store = {
       call,
       list,
+      onSeveralSlots,
       partitionCount,
       hold,
       whenRoom,

@@ -177,7 +177,10 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   assert.match(refused.stderr, /gramme bucket set jobs --kind dynamo/);
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
-  assert.match(stdout, /^cache +dynamo +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +~?\d+ +\d/m);
+  assert.match(
+    stdout,
+    /^cache +dynamo +- +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +~?\d+ +\d/m,
+  );
   const { buckets } = await dev.json(["bucket", "list"]);
   assert.ok((buckets as { name: string }[]).some(({ name }) => name === "undeclared"));
   const journaled = ["bucket", "set", "orders", "--journal", "1h", "--journal-max-bytes", "1GiB"];

@@ -321,7 +321,7 @@ test("hints: a hint that a bucket move has left in another partition is removed 
   const fixture = withHint(["a"]);
   const { data, partitioner } = fixture.layout;
   const partition = (partitioner.of(KEY) + 1) % PARTITIONS;
-  const past = { movedAt: 2, endedAt: 2, logFenceMs: 0, former: [] };
+  const past = { movedAt: 2, endedAt: 2, logFenceMs: 0, former: [], isIsolated: false };
   const placement = { ...past, partition, move: undefined, failure: undefined };
   const catalogue = new Catalogue([["b", { group: "g" }]], "", [["b", placement]]);
   fixture.adopt(new Layout({ ...data, epoch: 2, catalogue }));

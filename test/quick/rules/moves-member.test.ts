@@ -200,7 +200,9 @@ class Member {
   }
 
   enter(stage: (typeof STAGES)[number]): this {
-    return stage === "copying" ? this : this.adopt(withMoveStage(this.layout, this.#bucket, stage));
+    return stage === "copying"
+      ? this
+      : this.adopt(withMoveStage(this.layout, [this.#bucket], stage));
   }
 
   /** Returns whether the member acknowledges a block with the key. */

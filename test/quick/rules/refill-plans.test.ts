@@ -306,7 +306,7 @@ test("rule M14: no refill completes while a move is fenced, except that of a dec
     const first = layoutOf(1, OWNERS);
     const wanted = first.catalogue.with("b", { group: "b" }) as Catalogue;
     const started = withMoveStarted(first, "b", wanted, ifEmpty) as Layout;
-    const boot = new Boot({ layout: withMoveStage(started, "b", stage) });
+    const boot = new Boot({ layout: withMoveStage(started, ["b"], stage) });
     return boot.respond("a", []).respond("b", []).incomplete;
   };
   assert.deepEqual(incompleteIn("fenced", false), ALL);

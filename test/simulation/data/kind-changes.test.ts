@@ -205,7 +205,9 @@ test("change of kind: the checks find a switch that skips the fence", (t) => {
   t.after(
     patchMethod(BucketMoveLeader.prototype, "next", () => (_now, layout) => {
       const [bucket] = layout.catalogue.moves.keys();
-      return bucket === undefined ? undefined : withMoveSwitched(layout, bucket, { logFenceMs: 0 });
+      return bucket === undefined
+        ? undefined
+        : withMoveSwitched(layout, [bucket], { logFenceMs: 0 });
     }),
   );
   assert.ok(SEEDS.some((seed) => new FaultyRun(seed, 3).violations.length > 0));

@@ -136,7 +136,8 @@ export type MoveState = (typeof MOVE_STATES)[number];
 
 export interface MoveReport extends CallFences {
   readonly kind: "move-report";
-  /** Identifies the move and its stage. */
+  /** These identify the move and its stage. */
+  readonly startedAt: number;
   readonly stageAt: number;
   readonly state: MoveState;
   /** The unreachable members, if the move can go on without them as far as the sender knows. */

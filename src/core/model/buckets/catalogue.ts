@@ -57,6 +57,11 @@ export interface BucketSettings {
    * `dbN`. A change moves the existing keys.
    */
   readonly group?: string | false;
+  /**
+   * The bucket's group has been sharded. The bucket keeps the name of the group, so the handles of
+   * that group still open it. Setting this shards all buckets of the group together.
+   */
+  readonly sharded?: boolean;
   /** The read quorum of requests that specify none. */
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
@@ -102,6 +107,7 @@ export const SETTING_NAMES = [
   "kind",
   "conflicts",
   "group",
+  "sharded",
   "r",
   "w",
   "quorums",
@@ -172,6 +178,7 @@ export type KindSettings = Pick<BucketSettings, (typeof KIND_SETTINGS)[number]>;
 export interface BucketMove {
   /** The future partition, or undefined if the bucket becomes sharded. */
   readonly partition: number | undefined;
+  /** The future group. Without a partition, that group is sharded. */
   readonly group: string | undefined;
   /** The future settings, or undefined if the bucket keeps its kind. */
   readonly newKind: KindSettings | undefined;
@@ -210,6 +217,8 @@ export interface BucketPlacement {
   readonly former: readonly FormerPlacement[];
   readonly move: BucketMove | undefined;
   readonly failure: MoveFailure | undefined;
+  /** Whether the owners of the group's partition get no other one. See `placement/isolation.ts`. */
+  readonly isIsolated: boolean;
 }
 
 const NEVER_MOVED: BucketPlacement = {
@@ -220,6 +229,7 @@ const NEVER_MOVED: BucketPlacement = {
   former: [],
   move: undefined,
   failure: undefined,
+  isIsolated: false,
 };
 const PLACEMENTS_MAX = 2 * DECLARED_BUCKETS_MAX;
 
@@ -319,7 +329,18 @@ export class Catalogue {
 
   /** Returns undefined if the bucket is sharded. */
   groupOf(bucket: string): string | undefined {
+    return this.get(bucket)?.sharded ? undefined : this.namedGroupOf(bucket);
+  }
+
+  /** Like `groupOf`, and also returns a group that has been sharded. */
+  namedGroupOf(bucket: string): string | undefined {
     return groupFor(bucket, this.get(bucket)?.group);
+  }
+
+  /** Returns the buckets that have this group, including the sharded ones. */
+  bucketsOf(group: string): readonly string[] {
+    const names = databaseOf(group) === undefined ? this.entries.map(([name]) => name) : [group];
+    return names.filter((bucket) => this.namedGroupOf(bucket) === group);
   }
 
   isSharded(bucket: string): boolean {
@@ -364,7 +385,7 @@ export class Catalogue {
 
   /** Applies a change to one bucket. A bucket that is left without settings is not declared. */
   with(bucket: string, change: BucketSettingsChange): Catalogue | { readonly problem: string } {
-    const settings = changedSettings(this.get(bucket) ?? {}, change);
+    const settings = changedSettings(this.get(bucket) ?? {}, this.#withSharding(bucket, change));
     const entries = this.entries.filter(([name]) => name !== bucket);
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
@@ -377,12 +398,28 @@ export class Catalogue {
       : { problem };
   }
 
+  /** A bucket that joins a group is sharded if all buckets of that group are. */
+  #withSharding(bucket: string, change: BucketSettingsChange): BucketSettingsChange {
+    const group = groupFor(bucket, change.group);
+    const joins = change.group !== undefined && group !== this.namedGroupOf(bucket);
+    if (!joins || change.sharded !== undefined) return change;
+    const others = group === undefined ? [] : this.bucketsOf(group);
+    return {
+      ...change,
+      sharded: others.length > 0 && others.every((each) => this.get(each)?.sharded),
+    };
+  }
+
   /** Whether the change names another group or kind than the one to which the bucket is moving. */
-  contradictsMove(bucket: string, { group, kind }: BucketSettingsChange): boolean {
+  contradictsMove(bucket: string, { group, sharded, kind }: BucketSettingsChange): boolean {
     const move = this.moves.get(bucket);
     if (move === undefined) return false;
-    const changesGroup = move.group !== this.groupOf(bucket);
-    if (changesGroup && group !== undefined && groupFor(bucket, group) !== move.group) return true;
+    const becomesSharded = move.partition === undefined;
+    if (move.group !== this.namedGroupOf(bucket)) {
+      if (group !== undefined && groupFor(bucket, group) !== move.group) return true;
+    } else if (becomesSharded !== this.isSharded(bucket)) {
+      if (sharded !== undefined && (sharded === true) !== becomesSharded) return true;
+    }
     if (move.newKind === undefined || kind === undefined) return false;
     return (kind ?? "linearizable") === this.kindOf(bucket);
   }
@@ -497,6 +534,7 @@ export function changedSettings(
 ): BucketSettings {
   const fields = SETTING_NAMES.map((name) => {
     const value = change[name] === undefined ? settings[name] : change[name];
+    if (name === "sharded") return [name, value || undefined] as const;
     if (typeof value !== "object" || value === null) return [name, value] as const;
     if (name === "indexes") {
       return [name, changedIndexes(settings.indexes, value as IndexChanges)] as const;
@@ -526,6 +564,7 @@ export function removalOf(bucket: string, settings: BucketSettings): BucketSetti
     w: undefined,
     quorums: settings.quorums === "sloppy" ? null : undefined,
     group: settings.group === group ? null : undefined,
+    sharded: undefined,
   };
 }
 
@@ -560,7 +599,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
       return "a declared bucket needs at least one setting";
     }
-    const isSharded = groupFor(bucket, settings.group) === undefined;
+    const isSharded = settings.sharded === true || groupFor(bucket, settings.group) === undefined;
     const problem =
       checkKey(bucket, "any") ??
       checkSettings(settings) ??
@@ -575,7 +614,10 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   return undefined;
 }
 
-function checkGroup(bucket: string, { group }: BucketSettings): string | undefined {
+function checkGroup(bucket: string, { group, sharded }: BucketSettings): string | undefined {
+  if (sharded === true && groupFor(bucket, group) === undefined) {
+    return `bucket ${bucket} has no group, so it is sharded without the setting sharded`;
+  }
   if (group === undefined || group === false) return undefined;
   if (checkKey(group, "any") !== undefined) {
     return "group must have 1 to 64 letters, digits, dots, dashes or underscores";

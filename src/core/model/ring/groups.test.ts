@@ -31,7 +31,7 @@ function declare(layout: Layout, count: number): Layout {
     layout = valid(withBucketSettings(layout, `b${at}`, { group: `b${at}` }));
   }
   for (const bucket of layout.catalogue.moves.keys()) {
-    layout = withMoveSwitched(layout, bucket, { logFenceMs: 0 });
+    layout = withMoveSwitched(layout, [bucket], { logFenceMs: 0 });
   }
   return layout;
 }
@@ -86,7 +86,7 @@ test("kinds: the settings of the new kind apply with the switch, and no others",
   assert.equal(valid(withBucketSettings(moving, "b", { kind: null })).catalogue.moves.size, 0);
   assert.equal(withBucketSettings(moving, "b", GROUPED), moving, "another move waits");
   assert.equal(withBucketSettings(moving, "b", removalOf("b", {})), moving);
-  const switched = withMoveSwitched(moving, "b", { logFenceMs: 0 });
+  const switched = withMoveSwitched(moving, ["b"], { logFenceMs: 0 });
   assert.deepEqual(switched.catalogue.get("b"), siblings);
   const refused = withBucketSettings(switched, "b", { kind: "linearizable" });
   assert.match("problem" in refused ? refused.problem : "", /only a Dynamo .* conflicts, w,/);

@@ -54,9 +54,10 @@ export function partitionFor(
 /** A bucket that is moving into a group counts, so that all others follow it. */
 function partitionOfGroup(catalogue: Catalogue, group: string | undefined): number | undefined {
   if (group === undefined) return undefined;
-  const member = catalogue.entries.find(([, settings]) => settings.group === group);
+  const member = catalogue.entries.find(([, each]) => each.group === group && !each.sharded);
   if (member !== undefined) return catalogue.placementOf(member[0]).partition;
-  return [...catalogue.moves.values()].find((move) => move.group === group)?.partition;
+  const moves = [...catalogue.moves.values()];
+  return moves.find((move) => move.group === group && move.partition !== undefined)?.partition;
 }
 
 /**

@@ -3,6 +3,8 @@
  * replicas would store the write, and the client would get OUTCOME_UNKNOWN. A single full node
  * fails no write, not even one that it receives itself.
  */
+import { binaryToBytes } from "../../base/utf8.ts";
+import { bucketOf } from "../../model/keys/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../../model/node-id.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
@@ -40,12 +42,15 @@ export function checkSpace(
     if (reachable.length < needed || reachable.length - blocked.length >= needed) continue;
     const isDisk = blocked.some((id) => full.get(id) === "disk");
     const names = formatNames(blocked.filter((id) => (full.get(id) === "disk") === isDisk));
-    return isDisk
-      ? failed("DISK_FULL", `there is no disk space left on ${names}; nothing was written`)
-      : failed(
-          "OUT_OF_MEMORY",
-          `stored rows fill their share of the memory on ${names}; nothing was written`,
-        );
+    const lack = isDisk
+      ? `there is no disk space left on ${names}`
+      : `stored rows fill their share of the memory on ${names}`;
+    const group = layout.catalogue.groupOf(bucketOf(request.key));
+    const note = group === undefined ? "" : `, and the key is in group ${group}`;
+    // The client's remedy depends on the group, which it finds in the context.
+    const context = binaryToBytes(group ?? "");
+    const detail = `${lack}${note}; nothing was written`;
+    return failed(isDisk ? "DISK_FULL" : "OUT_OF_MEMORY", detail, { context });
   }
   return undefined;
 }

@@ -319,3 +319,19 @@ test("cluster health: a problem on every node does not multiply the passes over 
   };
   assert.ok(countLookups({ gcDelay: "is behind" }) <= countLookups({}) + ALL.length);
 });
+
+test("cluster health: the problems of nodes that a group fills advise to shard it", () => {
+  const full = { isMemoryLow: true, full: "memory", largeGroup: "main" } as const;
+  const { problems } = assess([full, full, { isMemoryLow: true }]);
+  assert.deepEqual(
+    problems.map(({ id, nextStep }) => [id, nextStep.includes("gramme group shard main")]),
+    [
+      ["writes-blocked", true],
+      ["memory-full n0", true],
+      ["memory-full n1", true],
+      ["group-large main", true],
+      ["memory-low n2", false],
+    ],
+  );
+  assert.equal(judge({ largeGroup: "main" }, {}, {}), "healthy, group-large main");
+});

@@ -24,6 +24,7 @@ import {
   PROBLEM_CODES,
   PROBLEM_KINDS,
   type ProblemCode,
+  shardingAdvice,
 } from "./problems.ts";
 import {
   defaultQuorum,
@@ -85,6 +86,12 @@ const CAUSED_BY_DELAYS: readonly ProblemCode[] = [
   "disk-slow",
   "write-stall",
   "overloaded",
+];
+const CAUSED_BY_SPACE: readonly ProblemCode[] = [
+  "writes-blocked",
+  "disk-full",
+  "memory-full",
+  "memory-low",
 ];
 const LINK_PROBLEMS_MAX = 10;
 const CONSUMER_PROBLEMS_MAX = 10;
@@ -180,6 +187,7 @@ class Assessment {
     this.#checkHints();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     this.#checkCpu();
+    this.#checkGroups();
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
     const removal = this.#adviseRemoval();
     const problems = [...this.#problems.values()]
@@ -565,6 +573,48 @@ class Assessment {
       starved,
       `Requests are slow, because too little CPU time is left for ${names}.`,
     );
+  }
+
+  /** More nodes alone do not help a node that a group fills, so its problems get other advice. */
+  #checkGroups(): void {
+    const { catalogue, change } = this.#layout;
+    const add = (code: ProblemCode, group: string, members: string[], message: string): void => {
+      this.#add(code, group, members, message, 0);
+      const problem = this.#problems.get(`${code} ${group}`)!;
+      this.#problems.set(problem.id, {
+        ...problem,
+        nextStep: problem.nextStep.replace("GROUP", group),
+      });
+    };
+    const { running } = this.#replicas;
+    for (const group of new Set(running.flatMap(({ largeGroup }) => largeGroup || []))) {
+      const members = running.flatMap(({ id, largeGroup }) => (largeGroup === group ? id : []));
+      const nodes: readonly string[] = [...new Set(members.map(nodeOf))].sort();
+      const names = formatNames(nodes);
+      add(
+        "group-large",
+        group,
+        members,
+        `Group ${group} is filling ${names}, and does not spread to other nodes.`,
+      );
+      for (const problem of this.#problems.values()) {
+        if (!CAUSED_BY_SPACE.includes(problem.code)) continue;
+        if (!problem.nodes.some((node) => nodes.includes(node))) continue;
+        const choices = `Give the nodes more space, delete keys, or shard group ${group}.`;
+        const nextStep = `${choices} ${shardingAdvice(group)}`;
+        this.#problems.set(problem.id, { ...problem, nextStep });
+      }
+    }
+    for (const [bucket, { isIsolated }] of change === undefined ? catalogue.placements : []) {
+      const group = catalogue.namedGroupOf(bucket);
+      if (!isIsolated || group === undefined || !catalogue.isSharded(bucket)) continue;
+      add(
+        "sharding-unfinished",
+        group,
+        [],
+        `Group ${group} is sharded, but its former nodes own almost no keys.`,
+      );
+    }
   }
 
   /** Returns the partitions that fail any of these requirements. */

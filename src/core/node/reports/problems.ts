@@ -42,6 +42,8 @@ export type ProblemCode =
   | "overloaded"
   | "node-starting"
   | "join-missing"
+  | "group-large"
+  | "sharding-unfinished"
   | "memory-low"
   | "start-slow"
   | "certificate-expiring"
@@ -75,6 +77,11 @@ function kind(level: ProblemLevel, alert: string, nextStep: string): ProblemKind
 const MORE_MEMORY =
   "Raise --max-memory, add nodes, or delete keys. On the log engine, you can also run " +
   "gramme convert --engine rocksdb.";
+
+/** Adding nodes is the usual advice for a full node, but a group does not spread over them. */
+export function shardingAdvice(group: string): string {
+  return `Run gramme group shard ${group} --dry-run, which says how many nodes to add for that.`;
+}
 
 /** In the order in which problems are listed. */
 export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
@@ -166,6 +173,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "JoinMissing",
     "Restart it with --join and the addresses of other members. With --kademlia, use --seeds. " +
       "With --bootstrap-expect, raise that number to 2.",
+  ),
+  "group-large": kind("notice", "GroupNeedsSharding", shardingAdvice("GROUP")),
+  "sharding-unfinished": kind(
+    "notice",
+    "GroupNeedsSharding",
+    "Run gramme group shard GROUP again.",
   ),
   "memory-low": kind("notice", "MemoryNearLimit", MORE_MEMORY),
   "start-slow": kind(

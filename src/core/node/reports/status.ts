@@ -209,6 +209,20 @@ export interface WorkReport {
    * @maxItems UNLIMITED
    */
   readonly bucketMoves: readonly (DataSize & { readonly bucket: string; readonly share: number })[];
+  /** @maxItems UNLIMITED */
+  readonly groupUses: readonly GroupUse[];
+}
+
+/** A member forgets a use after a week without another one. */
+export const GROUP_USE_KEPT_MS: number = 7 * 24 * 60 * 60 * 1000;
+
+/** The recent requests of one kind that would fail or lose their atomicity in a sharded bucket. */
+export interface GroupUse {
+  readonly bucket: string;
+  readonly kind: "range" | "query" | "batch" | "script";
+  readonly count: Count;
+  /** The time since the last one. */
+  readonly agoMs: Count;
 }
 
 /** The use of a node's memory budget. */

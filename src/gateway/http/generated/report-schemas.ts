@@ -59,6 +59,7 @@ const NodeCondition = v.object({
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
   isStartSlow: v.boolean(),
+  largeGroup: v.string(),
   isOverloaded: v.boolean(),
   isCpuLow: v.boolean(),
   recentReads: RequestCounts,
@@ -289,7 +290,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "keys-held", "requests-failing", "fallbacks-needed", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "memory-low", "start-slow", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "keys-held", "requests-failing", "fallbacks-needed", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "cpu-low", "overloaded", "node-starting", "join-missing", "group-large", "sharding-unfinished", "memory-low", "start-slow", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 

@@ -139,6 +139,7 @@ async function runHere(
     isStopped: () => server.host.state === "stopped",
     hold: free,
     whenRoom: free,
+    onSeveralSlots: free,
     valueBytesMax,
     subscribers,
     catalogue,

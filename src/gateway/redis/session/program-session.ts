@@ -175,6 +175,9 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
   readonly #messages: PubSubMessage[] = [];
+  /** Both are set only in a grouped bucket. */
+  #firstKey: Key | undefined = undefined;
+  #hasSeveralSlots = false;
   #publishedBytes = 0;
   #steps = 0;
   /** Whether the caller may write all keys that the running command lists. */
@@ -315,7 +318,10 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
 
   #endStep<Reply>(key: Key, call: CommandCall<Reply>, outcome: ReplyOutcome | Failed): Reply {
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
-    if (this.#slot !== undefined && slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
+    if (!this.#hasSeveralSlots && key !== this.#firstKey) {
+      const slot = this.#slot ?? slotOf((this.#firstKey ??= key));
+      if (slotOf(key) !== slot) this.#useSeveralSlots(CROSS_SLOT);
+    }
     this.#checkTime();
     if (outcome.kind === "failed") throw toGrammeError(outcome, commandRequest(key, call));
     if (call.command.effect !== "read") this.#writtenKeys.add(key);
@@ -335,8 +341,14 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     const prefix = `${this.bucket}/${listing.prefixOf(args)}`;
     this.#assertAllowed("read", prefix);
     this.#mayWriteListed = this.#isAllowed("write", prefix);
-    if (this.#slot !== undefined) this.#abort(SHARDED_LISTING);
+    this.#useSeveralSlots(SHARDED_LISTING);
     return listing.run(this, args);
+  }
+
+  #useSeveralSlots(refusal: string): void {
+    if (this.#slot !== undefined) this.#abort(refusal);
+    if (!this.#hasSeveralSlots) this.#store.onSeveralSlots(`${this.bucket}/` as Key);
+    this.#hasSeveralSlots = true;
   }
 
   #checkTime(): void {

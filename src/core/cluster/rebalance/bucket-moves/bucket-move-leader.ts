@@ -5,14 +5,17 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import {
+  bucketsMovingWith,
   type CallFences,
+  shardsGroup,
   survivesChange,
   withMoveCanceled,
   withMoveStage,
+  withMoveStarted,
   withMoveSwitched,
 } from "../../../model/ring/changes/bucket-move.ts";
 import type { BucketMove, MoveFailure } from "../../../model/buckets/catalogue.ts";
-import type { Layout } from "../../../model/ring/layout.ts";
+import { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/node-id.ts";
 import { CLOSED_MS_MAX, STALL_MS } from "./bucket-mover.ts";
 import type { MoveReport } from "../messages.ts";
@@ -33,7 +36,7 @@ const DECLARATION_WAIT_MS = 10_000;
 
 export class BucketMoveLeader {
   readonly #deps: BucketMoveLeaderDeps;
-  /** By `stageAt`, which is distinct for each stage of each move. */
+  /** By `startedAt`, which is distinct for each move. Only a member's latest stage is kept. */
   readonly #reports: Map<number, Map<NodeId, MoveReport>> = new Map();
   /** Both are by `startedAt`. */
   #knownSince: ReadonlyMap<number, Instant> = new Map();
@@ -50,30 +53,84 @@ export class BucketMoveLeader {
     const closed = moves.filter(({ stage }) => stage !== "copying").map((each) => each.startedAt);
     this.#closedSince = new Map(closed.map((at) => [at, this.#closedSince.get(at) ?? now]));
     for (const at of this.#reports.keys()) {
-      if (at <= epoch && !moves.some(({ stageAt }) => stageAt === at)) this.#reports.delete(at);
+      if (at <= epoch && !all.includes(at)) this.#reports.delete(at);
     }
   }
 
   onReport(from: NodeId, report: MoveReport): void {
-    const reports = this.#reports.get(report.stageAt) ?? new Map<NodeId, MoveReport>();
-    this.#reports.set(report.stageAt, reports.set(from, report));
+    const reports = this.#reports.get(report.startedAt) ?? new Map<NodeId, MoveReport>();
+    if (report.stageAt < (reports.get(from)?.stageAt ?? 0)) return;
+    this.#reports.set(report.startedAt, reports.set(from, report));
   }
 
   /** Closed buckets go first, because their writes are waiting. */
   next(now: Instant, layout: Layout): Layout | undefined {
     const moves = [...layout.catalogue.moves];
     const closed = moves.filter(([, { stage }]) => stage !== "copying");
+    const stepped = new Set<string>();
     for (const [bucket, move] of new Set([...closed, ...moves])) {
       if (layout.change !== undefined && !survivesChange(layout.catalogue, bucket, move.ifEmpty)) {
         return withMoveCanceled(layout, bucket);
       }
-      const next = this.#step(now, layout, bucket, move);
+      if (stepped.has(bucket)) continue;
+      const together = bucketsMovingWith(layout.catalogue, bucket);
+      for (const each of together) if (shardsGroup(layout.catalogue, each)) stepped.add(each);
+      const next = this.#step(now, layout, bucket, together);
       if (next !== undefined) return next;
     }
     return undefined;
   }
 
-  #step(now: Instant, layout: Layout, bucket: string, move: BucketMove): Layout | undefined {
+  /** The buckets of a group that is being sharded wait for each other, and then step together. */
+  #step(
+    now: Instant,
+    layout: Layout,
+    first: string,
+    buckets: readonly string[],
+  ): Layout | undefined {
+    const { catalogue } = layout;
+    const ready: MoveReport[] = [];
+    let isReady = true;
+    for (const bucket of buckets) {
+      const move = catalogue.moves.get(bucket);
+      if (move === undefined) return this.#startSharding(layout, first, bucket);
+      // Any other move of the bucket has to end first.
+      const isOwn = bucket === first || shardsGroup(catalogue, bucket);
+      const reports = isOwn ? this.#readyReports(now, layout, bucket, move) : undefined;
+      if (reports instanceof Layout) return reports;
+      if (reports === undefined) isReady = false;
+      else ready.push(...reports);
+    }
+    if (!isReady) return undefined;
+    const stages = buckets.map((bucket) => catalogue.moves.get(bucket)!.stage);
+    const copying = buckets.filter((_, at) => stages[at] === "copying");
+    if (copying.length > 0) return withMoveStage(layout, copying, "closed");
+    if (stages.includes("closed") || ready.some(({ state }) => state === "needs-fence")) {
+      return withMoveStage(layout, buckets, "fenced");
+    }
+    const all: readonly CallFences[] = [
+      ...buckets.map((each) => catalogue.placementOf(each)),
+      ...ready,
+    ];
+    // Rule M19: The new logs have neither the replies nor the fencing tokens of the former ones.
+    const logFenceMs = all.reduce((latest, each) => Math.max(latest, each.logFenceMs), 0);
+    return withMoveSwitched(layout, buckets, { logFenceMs });
+  }
+
+  /** Each move starts in a layout of its own, because that epoch identifies it. */
+  #startSharding(layout: Layout, first: string, bucket: string): Layout {
+    const wanted = layout.catalogue.with(bucket, { sharded: true });
+    const next = "problem" in wanted ? wanted : withMoveStarted(layout, bucket, wanted, false);
+    return "problem" in next ? withMoveCanceled(layout, first) : next;
+  }
+
+  /** Returns the reports once all members are ready, or the layout that cancels the move. */
+  #readyReports(
+    now: Instant,
+    layout: Layout,
+    bucket: string,
+    move: BucketMove,
+  ): readonly MoveReport[] | Layout | undefined {
     const ready: MoveReport[] = [];
     const absent = this.#absentOf(layout, bucket, move);
     const waitsUntil = this.#knownSince.get(move.startedAt)! + DECLARATION_WAIT_MS;
@@ -87,37 +144,32 @@ export class BucketMoveLeader {
       if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
     }
     // Rule M8: Any member may have a write that it has not sent, or one that is not in the rows.
-    if (ready.length + absent.length < layout.nodes.length) return undefined;
-    if (move.stage === "copying") return withMoveStage(layout, bucket, "closed");
-    if (move.stage === "closed" || ready.some(({ state }) => state === "needs-fence")) {
-      return withMoveStage(layout, bucket, "fenced");
-    }
-    const all: readonly CallFences[] = [layout.catalogue.placementOf(bucket), ...ready];
-    // Rule M19: The new logs have neither the replies nor the fencing tokens of the former ones.
-    const logFenceMs = Math.max(...all.map((each) => each.logFenceMs));
-    return withMoveSwitched(layout, bucket, { logFenceMs });
+    return ready.length + absent.length < layout.nodes.length ? undefined : ready;
   }
 
   /** A report on a fence counts as `working` while another member reports from a different boot. */
-  #reportOf({ stage, stageAt }: BucketMove, member: NodeId): MoveReport | undefined {
-    const reports = this.#reports.get(stageAt);
-    const report = reports?.get(member);
+  #reportOf({ startedAt, stage, stageAt }: BucketMove, member: NodeId): MoveReport | undefined {
+    const onStage = (node: NodeId): MoveReport | undefined => {
+      const latest = this.#reports.get(startedAt)?.get(node);
+      return latest?.stageAt === stageAt ? latest : undefined;
+    };
+    const report = onStage(member);
     if (stage !== "fenced" || report?.state !== "ready") return report;
     // Rule M13: The member may have sent its rows to a disk that has been lost since.
     const isOutdated = report.boots.some(({ node, generation }) => {
-      const own = reports!.get(node)?.boots.find((each) => each.node === node);
+      const own = onStage(node)?.boots.find((each) => each.node === node);
       return own !== undefined && own.generation !== generation;
     });
     return isOutdated ? { ...report, state: "working" } : report;
   }
 
   /** Returns the members that are down, and that no report so far needs. */
-  #absentOf(layout: Layout, bucket: string, { stageAt }: BucketMove): NodeId[] {
+  #absentOf(layout: Layout, bucket: string, move: BucketMove): NodeId[] {
     const { isUp, isSilent } = this.#deps;
     if (!layout.catalogue.rules(bucket).isLinearizable) return [];
     const ids = layout.nodes.map(({ id }) => id);
     const reportOf = (id: NodeId): MoveReport | undefined =>
-      isUp(id) ? this.#reports.get(stageAt)?.get(id) : undefined;
+      isUp(id) ? this.#reportOf(move, id) : undefined;
     return ids.filter((id) => {
       const isDown = !isUp(id) || isSilent(id);
       return isDown && ids.every((by) => by === id || reportOf(by)?.absent.includes(id) !== false);

@@ -335,8 +335,8 @@ export class BucketMover {
       const generation = node === self ? this.#deps.generation() : this.#generations.get(node);
       return generation === undefined ? [] : { node, generation };
     });
-    const { stageAt } = local.move;
-    const report = { stageAt, state, absent, boots, ...writes.callFences(local.move) };
+    const { startedAt, stageAt } = local.move;
+    const report = { startedAt, stageAt, state, absent, boots, ...writes.callFences(local.move) };
     for (const voter of allVoters(layout().voters)) send(voter, { kind: "move-report", ...report });
   }
 

@@ -7,6 +7,8 @@
  *
  * The old rows serve all requests until the switch, so a move can be canceled in every stage. The
  * fence and the switch give every partition a new epoch. See docs/internals/bucket-moves.md.
+ *
+ * When a group is sharded, the moves of all its buckets take each step in the same layout.
  */
 import {
   type BucketMove,
@@ -58,45 +60,98 @@ export function withMoveStarted(
     return { problem: "too many buckets are moving: wait for their moves to end" };
   }
   const at = layout.epoch + 1;
-  const group = wanted.groupOf(bucket);
   const keepsKind = wanted.kindOf(bucket) === catalogue.kindOf(bucket);
   const move: BucketMove = {
-    partition: partitionFor(layout, bucket, group),
-    group,
+    partition: partitionFor(layout, bucket, wanted.groupOf(bucket)),
+    group: wanted.namedGroupOf(bucket),
     newKind: keepsKind ? undefined : changedSettings({}, kindChangeTo(wanted.get(bucket) ?? {})),
     ifEmpty,
     stage: "copying",
     startedAt: at,
     stageAt: at,
   };
-  const settings = settingsAfter(catalogue, bucket, move);
-  if ("problem" in settings) return settings;
-  return nextLayout(layout, catalogue.withPlacement(bucket, { move, failure: undefined }));
+  const started = catalogue.withPlacement(bucket, { move, failure: undefined });
+  if (shardsGroup(started, bucket) && layout.change !== undefined) {
+    return {
+      problem: `group ${move.group} cannot be sharded during a layout change: wait for its end`,
+    };
+  }
+  for (const each of bucketsMovingWith(started, bucket)) {
+    const settings = settingsAfter(
+      catalogue,
+      each,
+      each === bucket ? move : { ...move, newKind: undefined },
+    );
+    if ("problem" in settings) return settings;
+  }
+  return nextLayout(layout, started);
 }
 
-export function withMoveStage(layout: Layout, bucket: string, stage: "closed" | "fenced"): Layout {
-  const move = { ...layout.catalogue.placementOf(bucket).move!, stage, stageAt: layout.epoch + 1 };
-  return nextLayout(layout, layout.catalogue.withPlacement(bucket, { move }), stage === "fenced");
+/** Whether the bucket has a move with which its group is sharded. */
+export function shardsGroup(catalogue: Catalogue, bucket: string): boolean {
+  const [move, group] = [catalogue.moves.get(bucket), catalogue.groupOf(bucket)];
+  return group !== undefined && move?.group === group && move.partition === undefined;
 }
 
-/** Cancels the move instead if other changes of the settings have made its target invalid. */
-export function withMoveSwitched(layout: Layout, bucket: string, fences: CallFences): Layout {
-  const before = layout.catalogue.placementOf(bucket);
-  const move = before.move!;
-  const settings = settingsAfter(layout.catalogue, bucket, move);
-  if ("problem" in settings) return withMoveCanceled(layout, bucket);
+/**
+ * Returns the buckets that must switch together with a moving one, including itself. If its group
+ * is being sharded, those are all buckets that are in the group or are moving into it.
+ */
+export function bucketsMovingWith(catalogue: Catalogue, bucket: string): readonly string[] {
+  if (!shardsGroup(catalogue, bucket)) return [bucket];
+  const group = catalogue.groupOf(bucket)!;
+  const arriving = [...catalogue.moves].flatMap(([name, move]) => {
+    return move.group === group && move.partition !== undefined ? [name] : [];
+  });
+  const members = catalogue.bucketsOf(group).filter((each) => !catalogue.isSharded(each));
+  return [...new Set([...members, ...arriving])];
+}
+
+export function withMoveStage(
+  layout: Layout,
+  buckets: readonly string[],
+  stage: "closed" | "fenced",
+): Layout {
+  let { catalogue } = layout;
+  for (const bucket of buckets) {
+    const move = { ...catalogue.moves.get(bucket)!, stage, stageAt: layout.epoch + 1 };
+    catalogue = catalogue.withPlacement(bucket, { move });
+  }
+  return nextLayout(layout, catalogue, stage === "fenced");
+}
+
+/** Cancels the moves instead if other changes of the settings have made a target invalid. */
+export function withMoveSwitched(
+  layout: Layout,
+  buckets: readonly string[],
+  fences: CallFences,
+): Layout {
+  let { catalogue } = layout;
   const at = layout.epoch + 1;
-  const partition = databaseOf(bucket) === undefined ? move.partition : undefined;
-  const from = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain"));
-  const last = { partition: from, logFenceMs: before.logFenceMs };
-  const former = [last, ...before.former].slice(0, FORMER_PLACEMENTS_MAX);
-  const moved = { ...fences, partition, former, movedAt: at, endedAt: at };
-  return nextLayout(layout, settings.withPlacement(bucket, { ...moved, move: undefined }), true);
+  for (const bucket of buckets) {
+    const before = catalogue.placementOf(bucket);
+    const move = before.move!;
+    const settings = settingsAfter(catalogue, bucket, move);
+    if ("problem" in settings) return withMoveCanceled(layout, bucket);
+    const partition = databaseOf(bucket) === undefined ? move.partition : undefined;
+    const from = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain"));
+    const last = { partition: from, logFenceMs: before.logFenceMs };
+    const former = [last, ...before.former].slice(0, FORMER_PLACEMENTS_MAX);
+    const moved = { ...fences, partition, former, movedAt: at, endedAt: at };
+    catalogue = settings.withPlacement(bucket, { ...moved, move: undefined });
+  }
+  return nextLayout(layout, catalogue, true);
 }
 
+/** If the move shards a group, this cancels those of the other buckets too. */
 export function withMoveCanceled(layout: Layout, bucket: string, failure?: MoveFailure): Layout {
   const ended = { move: undefined, endedAt: layout.epoch + 1, failure };
-  return nextLayout(layout, layout.catalogue.withPlacement(bucket, ended));
+  let { catalogue } = layout;
+  for (const each of bucketsMovingWith(layout.catalogue, bucket)) {
+    if (each !== bucket && !shardsGroup(layout.catalogue, each)) continue;
+    catalogue = catalogue.withPlacement(each, ended);
+  }
+  return nextLayout(layout, catalogue);
 }
 
 /** Changes settings without a move. This is only for the first layout, which has no rows. */
@@ -127,11 +182,16 @@ export function targetOf({ catalogue, partitioner }: Layout, key: Key): number |
 function settingsAfter(
   catalogue: Catalogue,
   bucket: string,
-  { group, newKind }: BucketMove,
+  { partition, group, newKind }: BucketMove,
 ): Catalogue | { readonly problem: string } {
   const isDefault = group === Catalogue.EMPTY.groupOf(bucket);
   const kindChange = newKind && kindChangeTo(newKind);
-  return catalogue.with(bucket, { ...kindChange, group: isDefault ? null : (group ?? false) });
+  const sharded = group !== undefined && partition === undefined;
+  return catalogue.with(bucket, {
+    ...kindChange,
+    group: isDefault ? null : (group ?? false),
+    sharded,
+  });
 }
 
 function kindChangeTo(settings: KindSettings): BucketSettingsChange {

@@ -184,7 +184,7 @@ export function withBucketSettings(
   const mustMove = needsMove(before, bucket, catalogue);
   const mustBeEmpty = ifEmpty || layout.change !== undefined;
   // The switch of a move sets the group, so even a group that needs no move must wait for it.
-  const mustWait = mustMove || catalogue.groupOf(bucket) !== before.groupOf(bucket);
+  const mustWait = mustMove || catalogue.namedGroupOf(bucket) !== before.namedGroupOf(bucket);
   // The move of a declaration would fail at the first key, so an explicit change replaces it.
   const isUsable = move !== undefined && !cancelsMove && (mustBeEmpty || !move.ifEmpty);
   if (mustWait && isUsable) return layout;

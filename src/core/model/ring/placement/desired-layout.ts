@@ -8,9 +8,10 @@
  * `change-steps.ts` turns the plan into the target of a new change, or of the one in progress.
  */
 import { withLost, withTarget } from "../changes/change-steps.ts";
-import type { Layout } from "../layout.ts";
+import { Layout } from "../layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../node-id.ts";
-import { type NodeSpec, nodesOf } from "../node-layout.ts";
+import { nodeLayoutOf, type NodeSpec, nodesOf } from "../node-layout.ts";
+import { nodesBesideIsolated } from "./isolation.ts";
 import { planLayout } from "./placement.ts";
 import {
   checkRegions,
@@ -101,6 +102,34 @@ export function stepTowards(
   if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, members);
   const planned = planChange(from, target);
   return "problem" in planned ? planned : withTarget(from, planned, members);
+}
+
+/**
+ * Starts or ends the isolation of a group, and the layout change that follows from it. Returns
+ * `from` itself if there is no isolation to end.
+ */
+export function withIsolation(
+  from: Layout,
+  group: string,
+  isIsolated: boolean,
+): Layout | { readonly problem: string } {
+  let { catalogue } = from;
+  const buckets = catalogue.bucketsOf(group).filter((bucket) => {
+    return isIsolated ? !catalogue.isSharded(bucket) : catalogue.placementOf(bucket).isIsolated;
+  });
+  if (buckets.length === 0) {
+    return isIsolated ? { problem: `group ${group} has no partition` } : from;
+  }
+  for (const bucket of buckets) catalogue = catalogue.withPlacement(bucket, { isIsolated });
+  const marked = new Layout({ ...from.data, catalogue });
+  const target = { ...targetLayoutOf(from), isForced: true };
+  for (const { name, nodes, replicas } of isIsolated ? regionsOf(target.nodes, target) : []) {
+    if (nodesBesideIsolated(nodeLayoutOf(marked), nodes, replicas) !== undefined) continue;
+    const problem = `the nodes without group ${group} are too few, or are in too few zones`;
+    return { problem: `${inRegion(name)}${problem}: add nodes` };
+  }
+  const planned = planChange(marked, target);
+  return "problem" in planned ? planned : withTarget(marked, planned);
 }
 
 /** Whether the layout had its present target at the epoch from which a command was planned. */

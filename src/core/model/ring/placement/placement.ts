@@ -20,6 +20,7 @@ import { ownerCount, regionsOf, type Replication } from "../regions.ts";
 import { declaredGrouped, type GroupedBucket } from "../groups.ts";
 import { processIndexFor } from "../processes.ts";
 import { zonesOf } from "./zones.ts";
+import { placeAroundIsolated } from "./isolation.ts";
 
 export interface PlacementStrategy {
   readonly name: string;
@@ -106,8 +107,10 @@ function placeRegions(
   const regions = regionsOf(nodes, request);
   const tables = regions.map((region) => {
     const indexes = region.nodes.map((node) => nodes.indexOf(node));
-    const part = { nodes: region.nodes, replicas: region.replicas, partitionCount, previous };
-    return strategy.place(part).map((index) => indexes[index]!);
+    const table = placeAroundIsolated(previous, region, (chosen) => {
+      return strategy.place({ nodes: chosen, replicas: region.replicas, partitionCount, previous });
+    });
+    return table.map((index) => indexes[index]!);
   });
   if (tables.length === 1) return tables[0]!;
   const candidates = new Assignment(nodes.length, partitionCount, zonesOf(nodes, 1));
