@@ -333,12 +333,14 @@ export class Worker implements JobContext {
     const [record, sentAt] = [{ ...leased, id, claim: newId(clock) }, clock.now()];
     this.#runsSuspect ||= isSuspect;
     const items = leaseItems(key, record, this.settings.leaseMs);
-    const version = await this.jobs.write(job, items).finally(() => {
-      if (isSuspect) this.#runsSuspect = false;
-    });
+    let version: StoredJob["version"] | undefined;
+    try {
+      version = await this.jobs.write(job, items);
+    } finally {
+      if (isSuspect && version === undefined) this.#runsSuspect = false;
+    }
     this.#hasLostClaim ||= version === undefined;
     if (version === undefined) return undefined;
-    this.#runsSuspect ||= isSuspect;
     const running = new RunningJob(this, { key, record, version }, sentAt);
     if (this.#access.scope.isClosed) running.interrupt(closed());
     const ended = running.run(this.#handler).finally(() => {
