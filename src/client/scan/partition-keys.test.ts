@@ -4,6 +4,7 @@ import { Random } from "../../core/base/random.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
+import { Layout } from "../../core/model/ring/layout.ts";
 import { listingPosition, parseListingPosition } from "../../core/storage/key-listing.ts";
 import { PartitionKeys } from "./partition-keys.ts";
 import { ScanFailure } from "./scan-failure.ts";
@@ -15,7 +16,11 @@ const RUNS = 100;
 const KEYS = 12;
 
 /** Lists all partitions, a few rows at a time. */
-async function listed(rows: FakeRows, r: Level = "default"): Promise<readonly Key[]> {
+async function listed(
+  rows: FakeRows,
+  r: Level = "default",
+  timeoutMs = 1,
+): Promise<readonly Key[]> {
   const lister = new PartitionKeys(rows);
   const all = [...Array(rows.layout().partitionCount).keys()];
   const keys: Key[] = [];
@@ -28,7 +33,7 @@ async function listed(rows: FakeRows, r: Level = "default"): Promise<readonly Ke
       limit: 4,
       withTuples: true,
       r,
-      timeoutMs: 1,
+      timeoutMs,
     });
     keys.push(...union.present());
     from = union.end;
@@ -98,4 +103,15 @@ test("partition keys: with any one node down, lists every live key and no delete
     const found = await listed(rows);
     assert.deepEqual(found.toSorted(), [...present].toSorted(), `seed ${seed}`);
   }
+});
+
+test("rule L51: a listing chooses its nodes again if the owners change before they respond", async () => {
+  const rows = new FakeRows();
+  rows.put(keyAt(1), [B, C]);
+  const { data, epochs } = rows.layout();
+  const ownerIndexes = new Uint16Array(epochs.length);
+  const old = new Layout({ ...data, replicas: 1, ownerIndexes });
+  const current = new Layout({ ...data, epoch: 2, epochs: epochs.map(() => 2) });
+  rows.layout = () => (rows.requests.length === 0 ? old : current);
+  assert.deepEqual(await listed(rows, "default", 1_000), [keyAt(1)]);
 });

@@ -49,7 +49,7 @@ export class PartitionKeys {
    */
   async list(listing: KeyListing): Promise<KeyUnion> {
     const { partitions, r, signal, timeoutMs } = listing;
-    let startedAt = 0;
+    let [startedAt, epoch] = [0, 0];
     const { result, incomplete } = await this.#walker.walk<KeyUnion>({
       partitions,
       r,
@@ -57,10 +57,10 @@ export class PartitionKeys {
       timeoutMs,
       sources: "replicas-and-hints",
       begin: (layout) => {
-        startedAt = this.#clock.now();
+        [startedAt, epoch] = [this.#clock.now(), layout.epoch];
         return new KeyUnion(layout, listingPosition(partitions.at(-1)! + 1));
       },
-      read: (union, source) => this.#read(listing, union, source, startedAt),
+      read: (union, source) => this.#read(listing, union, source, { startedAt, epoch }),
       isStrict: (union) => union.isStrict && listing.isSloppy !== true,
     });
     if (incomplete === undefined) return result;
@@ -73,7 +73,7 @@ export class PartitionKeys {
     listing: KeyListing,
     union: KeyUnion,
     { node, partitions, isHinted, isLeft }: NodeSource,
-    startedAt: number,
+    attempt: { readonly startedAt: number; readonly epoch: number },
   ): Promise<NodeFailure | undefined> {
     const { prefix, withTuples, withValues = false, signal } = listing;
     const kind = "keys-request";
@@ -86,7 +86,7 @@ export class PartitionKeys {
       isLeft,
       onSlice: (slice) => union.add(slice),
       stopsAfter: ({ records, damaged, next, msSinceSkip = NO_SKIP_MS }) => {
-        if (mayHaveSkipped(msSinceSkip, this.#clock.now() - startedAt)) {
+        if (mayHaveSkipped(msSinceSkip, this.#clock.now() - attempt.startedAt)) {
           skip = { problem: `${node} has just skipped entries of a commit log`, isOutdated: false };
           return true;
         }
@@ -99,10 +99,15 @@ export class PartitionKeys {
       },
     });
     const failure = unread ?? skip;
-    const reached = parseListingPosition(from).partition;
-    return (
-      failure && { ...failure, node, partitions: partitions.filter((each) => each >= reached) }
-    );
+    const reached = failure === undefined ? Infinity : parseListingPosition(from).partition;
+    // Rule L51: A request is repeated with a later epoch, but its node was chosen for the old one.
+    const layout = this.#rows.layout();
+    const missed = partitions.filter((each) => {
+      return each >= reached || layout.epochOf(each) > attempt.epoch;
+    });
+    if (failure === undefined && missed.length === 0) return undefined;
+    const outdated = { problem: "the layout has changed", isOutdated: true };
+    return { ...(failure ?? outdated), node, partitions: missed };
   }
 }
 
