@@ -46,7 +46,7 @@ const PAIR = {
   verifiedMs: BIG,
 };
 const WAIT = { node: NAME, reason: "handing-off", partitions: BIG };
-const TRANSFER = { partition: BIG, waitsFor: NAME, rows: BIG, bytes: BIG };
+const TRANSFER = { partition: BIG, waitsFor: NAME, rows: BIG, bytes: BIG, checkedRows: BIG };
 
 function repeat<Item>(item: Item, length: number): Item[] {
   return Array.from({ length }, () => item);

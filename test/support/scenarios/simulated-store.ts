@@ -8,6 +8,11 @@ import { BulkService } from "../simulator/queues/bulk-service.ts";
 import { ClientProcess } from "../simulator/queues/client-process.ts";
 import { ProcessBackend } from "../simulator/queues/process-backend.ts";
 
+// The virtual time would pass while a store loads these modules on first use.
+await import("#src/client/api/queues/queue-client.ts");
+await import("#src/client/api/indexes/index-reader.ts");
+await import("#src/client/scan/key-pages.ts");
+
 export interface SimulatedStores {
   readonly time: VirtualTime;
   readonly connect: () => { readonly db: Store; readonly backend: ProcessBackend };
