@@ -8,7 +8,7 @@ import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs, publishJobs } from "./jobs.ts";
 import { benchJoins, benchMove, formatJoins } from "./joins.ts";
-import { benchGroup } from "./large/group.ts";
+import { benchGroup, benchGrowth, publishGroup } from "./large/group.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchMemory, MEMORY_PARTS } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
@@ -153,7 +153,14 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   },
   async group() {
     const keys = Math.ceil(flag("keys", 10_000_000));
-    console.log(await withDataDirectory((dir) => benchGroup(keys, dir)));
+    const report = await withDataDirectory((dir) => benchGroup(keys, dir));
+    console.log(report);
+    if (isRecorded) publishGroup("group", report);
+  },
+  async growth() {
+    const report = await benchGrowth(Math.ceil(flag("keys", 2_000_000)));
+    console.log(report);
+    if (isRecorded) publishGroup("growth", report);
   },
   async opening() {
     console.log(await benchOpening(select(chosen, KEY_KINDS), flag("keys", 1_000_000)));

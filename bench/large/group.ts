@@ -1,24 +1,33 @@
 /**
  * The benchmark `group`: one node with default settings holds tuple keys in one group. It is
  * killed, started, backed up, and restored into a new node. Every value is checked on both nodes.
+ *
+ * The benchmark `growth`: three nodes hold such a group under load. Its leader is killed, nodes are
+ * added, and the group is sharded. Every value is then checked, including those of the load.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Store, text } from "#src/client/index.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { parseLogLine } from "#src/server/runtime/node-log.ts";
 import { RunningProcess } from "../../test/support/clusters/cli.ts";
+import { startCluster } from "../../test/support/clusters/process-cluster.ts";
 import { at, freePorts } from "../../test/support/ports.ts";
 import { procMiB } from "../../test/support/process-memory.ts";
-import { duration, table } from "../report.ts";
-import { GROUP_KEYS, inParallel, tupleKey } from "./data-set.ts";
+import { duration, machineAndVersions, replaceResults, table, today } from "../report.ts";
+import { GROUP_KEYS, inParallel, randomBelow, tupleKey } from "./data-set.ts";
 
 const BATCH_KEYS = 250;
 const CALLERS = 8;
 const OPTIONS = { timeoutMs: 30_000 };
 const SAMPLE_MS = 100;
+const CALLS_PER_SECOND = 300;
+const DOWN_MS = 20_000;
 const HEAD = ["Step", "Time", "Peak of the node", "Peak of the command", "Longest gap in progress"];
 
 /** One row of the table. The peaks are of resident memory. */
@@ -91,6 +100,99 @@ export async function benchGroup(keys: number, dir: string): Promise<string> {
     process.off("exit", kill);
   }
   return table(HEAD, rows, 1);
+}
+
+export async function benchGrowth(keys: number): Promise<string> {
+  await using cluster = await startCluster({ count: 6, initialMembers: 3 });
+  const [address] = cluster.addresses as [string];
+  await load(address, keys);
+  await using store = await connect(cluster.addresses.slice(0, 3));
+  const traffic = new Traffic(store, keys);
+  const rows: (readonly string[])[] = [];
+  const measure = async (name: string, run: (step: Step) => Promise<unknown>): Promise<void> => {
+    const step = new Step(name);
+    const calls = await traffic.during(() => run(step));
+    const [, time, , , gap] = step.end();
+    rows.push([name, time!, gap!, ...calls]);
+  };
+  const client = await RemoteClient.connect([address]);
+  const leader = Number(client.layout().ownersOf(keyOf("bench", "any"))[0]!.slice(1));
+  await client.close();
+  const added = cluster.indices.slice(3);
+  const flags = added.flatMap((index) => ["--add", `n${index}=${cluster.addresses[index]!}`]);
+  await measure("No fault", () => sleep(DOWN_MS));
+  await measure("The leader is killed, and stays down", async () => {
+    await cluster.kill(leader);
+    await sleep(DOWN_MS);
+  });
+  await measure("It starts again", (step) => untilReady(cluster.launch(leader), step));
+  await measure("Three nodes are added", (step) => {
+    for (const index of added) cluster.launch(index);
+    return runCommand(step, ["layout", "apply", ...flags, "--node", address]);
+  });
+  await measure("The group is sharded", (step) => {
+    return runCommand(step, ["group", "shard", "main", "--node", address]);
+  });
+  await measure("The old rows are erased", () => sleep(DOWN_MS));
+  await check(address, keys);
+  await traffic.check();
+  const head = [`${keys.toLocaleString("en-US")} keys`, "Time", "Longest gap in progress"];
+  return table([...head, "Calls", "Failed", "Slowest"], rows, 1);
+}
+
+export function publishGroup(bench: "group" | "growth", report: string): void {
+  replaceResults(bench, [report, `Measured on ${today()} in one run.\n${machineAndVersions([])}`]);
+}
+
+/** Gets of the loaded keys and puts of new ones, at a fixed rate and with default options. */
+class Traffic {
+  readonly #bucket: ReturnType<typeof bucketOf>;
+  readonly #keys: number;
+  readonly #stored: number[] = [];
+  #count = 0;
+
+  constructor(store: Store, keys: number) {
+    this.#bucket = bucketOf(store);
+    this.#keys = keys;
+  }
+
+  /** Returns the number of calls, that of the failed ones, and the time of the slowest one. */
+  async during(run: () => Promise<unknown>): Promise<readonly string[]> {
+    const calls: Promise<void>[] = [];
+    const startedAt = performance.now();
+    let [failed, slowestMs] = [0, 0];
+    const timer = setInterval(() => {
+      while (calls.length < ((performance.now() - startedAt) * CALLS_PER_SECOND) / 1_000) {
+        const sentAt = performance.now();
+        const call = this.#call(this.#count++).catch((error: unknown) => {
+          if (error instanceof assert.AssertionError) throw error;
+          if (failed++ < 5) console.error(String(error));
+        });
+        calls.push(
+          call.finally(() => (slowestMs = Math.max(slowestMs, performance.now() - sentAt))),
+        );
+      }
+    }, 5);
+    await run().finally(() => clearInterval(timer));
+    await Promise.all(calls);
+    return [calls.length.toLocaleString("en-US"), `${failed}`, duration(slowestMs)];
+  }
+
+  async check(): Promise<void> {
+    await inParallel(this.#stored.length, 64, async (at) => {
+      const number = this.#stored[at]!;
+      assert.equal(await this.#bucket.get([`new${number}`, 0]), valueOf(number));
+    });
+  }
+
+  async #call(number: number): Promise<void> {
+    if (number % 2 === 0) {
+      const index = randomBelow(this.#keys);
+      return assert.equal(await this.#bucket.get(tupleKey(index)), valueOf(index));
+    }
+    await this.#bucket.put([`new${number}`, 0], valueOf(number));
+    this.#stored.push(number);
+  }
 }
 
 function bucketOf(store: Store) {
