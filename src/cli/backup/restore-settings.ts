@@ -37,6 +37,27 @@ interface SettingsOptions {
 const LAYOUT_WAIT_MS = 50;
 const LAYOUT_WAITS_MAX = 100;
 
+/**
+ * A group is sharded as a whole. If the cluster has buckets in a group that are not restored, those
+ * therefore decide whether the restored ones are sharded.
+ */
+export function withShardingOfGroups(
+  client: RemoteClient,
+  entries: readonly CatalogueEntry[],
+): readonly CatalogueEntry[] {
+  const { catalogue } = client.layout();
+  const restored = new Set(entries.map(([bucket]) => bucket));
+  return entries.map(([bucket, saved]) => {
+    const { group } = saved;
+    const others = group ? catalogue.bucketsOf(group).filter((each) => !restored.has(each)) : [];
+    const sharded = others.every((each) => catalogue.isSharded(each));
+    if (others.length === 0 || sharded === (saved.sharded === true)) return [bucket, saved];
+    const state = sharded ? "sharded" : "not sharded";
+    printStderr(`unlike in the backup, bucket ${bucket} is ${state}, as its group ${group} is now`);
+    return [bucket, changedSettings(saved, { sharded })];
+  });
+}
+
 /** Throws if a bucket cannot get its kind. `restoreSettings` reports the other failures. */
 export async function restoreKinds(
   client: RemoteClient,

@@ -194,7 +194,9 @@ class GroupSharding {
       throw new CommandError(EXIT.usage, `group ${this.#group} is sharded already`, remedy);
     }
     if (bucket !== undefined) {
-      await new CatalogueClient(this.#client).change(bucket, { sharded: null });
+      // After the switch, the same change would move one bucket back into the group.
+      const { epoch } = this.#client.layout();
+      await new CatalogueClient(this.#client).changeAsOf(epoch, bucket, { sharded: null });
     }
     if (!this.#isIsolated) return;
     const full = this.#withoutRoom(await this.#survey());

@@ -50,3 +50,9 @@ test("catalogue client: a rejection and a closed store are not retried", async (
     assert.equal(askedCount, 1);
   }
 });
+
+test("catalogue client: a change as of an epoch is not repeated after another change", async () => {
+  let askedCount = 0;
+  const client = clientOf(() => (askedCount++ === 0 ? { kind: "outdated", epoch: 2 } : AGREED));
+  await assert.rejects(client.changeAsOf(1, "b", { sharded: null }), { code: "CONFLICT" });
+});

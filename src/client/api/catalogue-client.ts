@@ -77,6 +77,11 @@ export class CatalogueClient {
     return this.#change({ bucket, change }, client, onProgress);
   }
 
+  /** Like `change`, but fails with `CONFLICT` if the settings have changed since this epoch. */
+  changeAsOf(baseEpoch: number, bucket: string, change: BucketSettingsChange): Promise<unknown> {
+    return this.#change({ bucket, change, baseEpoch });
+  }
+
   /**
    * Gives a bucket the settings that a handle states. It fails with `KIND_MISMATCH` if the bucket
    * has other settings or live keys. If it has these settings already, this does nothing and needs
@@ -120,10 +125,12 @@ export class CatalogueClient {
       ;
       baseEpoch = Math.max(baseEpoch, backend.layout().epoch)
     ) {
-      const result = await this.#propose({ ...params, baseEpoch }, client);
+      const result = await this.#propose({ baseEpoch, ...params }, client);
       if ("epoch" in result) baseEpoch = Math.max(baseEpoch, result.epoch);
       if (!isAgreed(result)) {
-        if (result.kind === "rejected" || !(await retries.wait())) throw toError(result);
+        const isOvertaken = result.kind === "outdated" && params.baseEpoch !== undefined;
+        const isFinal = result.kind === "rejected" || isOvertaken;
+        if (isFinal || !(await retries.wait())) throw toError(result);
       } else if (result.kind === "moving") {
         const end = await this.#awaitMove(bucket, result.epoch, onProgress);
         if (end.kind === "canceled") {

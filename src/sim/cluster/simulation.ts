@@ -276,10 +276,14 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(plan, () => {});
   }
 
-  /** Like `changeBucket` for the setting `group`, but does nothing if the node refuses it. */
-  moveBucket(bucket: string, sharded: boolean, at: string): void {
+  /**
+   * Like `changeBucket` for the setting `group`, but does nothing if the node refuses it. With
+   * `keepsGroup`, it changes only the setting `sharded`, which shards the bucket's whole group.
+   */
+  moveBucket(bucket: string, sharded: boolean, at: string, keepsGroup = false): void {
+    const change = keepsGroup ? { sharded } : { group: !sharded && bucket, sharded: false };
     const plan: LayoutPlan = (layout) => {
-      const next = withBucketSettings(layout, bucket, { group: !sharded && bucket });
+      const next = withBucketSettings(layout, bucket, change);
       return "problem" in next ? undefined : next;
     };
     this.#host(at as NodeId).change(plan, () => {});

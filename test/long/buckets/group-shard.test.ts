@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { Redis } from "ioredis";
 import { connect, json } from "gramme/client";
+import { newDirectory } from "../../support/backups.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { freeBasePort } from "../../support/ports.ts";
 
@@ -57,7 +58,12 @@ test("group shard: it says what would stop working, and the handles work afterwa
   assert.match(`${unconfirmed.code} ${unconfirmed.stderr}`, /^2 .*ranges over all keys.*--yes/s);
   assert.match((await dev.run(["group", "shard", "main", "--cancel"])).stdout, /is not sharded/);
 
+  const backup = newDirectory();
+  await dev.json(["backup", backup]);
   assert.equal((await dev.json(["group", "shard", "main", "--yes"]))["isSharded"], true);
+  const restored = await dev.run(["restore", backup, "--bucket", "users", "--overwrite"]);
+  assert.match(`${restored.code} ${restored.stderr}`, /^0 .*users is sharded, as its group main/s);
+  assert.deepEqual((await dev.json(["group", "shard", "main", "--dry-run"]))["isSharded"], true);
   await using later = await connect(dev.addresses);
   assert.deepEqual(await later.group("main").bucket("users").get(["ada", 1]), {
     email: "ada@example.com",

@@ -5,6 +5,7 @@ import { BucketMoveLeader } from "#src/core/cluster/rebalance/bucket-moves/bucke
 import {
   BucketMover,
   type BucketMoverDeps,
+  CLOSED_MS_MAX,
 } from "#src/core/cluster/rebalance/bucket-moves/bucket-mover.ts";
 import {
   MisplacedRows,
@@ -24,6 +25,7 @@ import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import {
   targetOf,
+  withBucketPlaced,
   withMoveCanceled,
   withMoveStage,
   withMoveStarted,
@@ -485,4 +487,22 @@ test("rule M20: a member blocks tombstone GC until it has erased its misplaced r
   assert.deepEqual(run(moving({ first: layout })), [true, true, true]);
   assert.deepEqual(run(withMoveCanceled(layout, "b")), [false, true, false]);
   assert.ok(!boot().mayHave("b"));
+});
+
+test("bucket move: a closed group waits a bounded time for a bucket that has begun to join it", () => {
+  const grouped = withBucketPlaced(FIRST, "b", { group: "g" }) as Layout;
+  const closed = withMoveStage(
+    moving({ first: grouped, change: { sharded: true } }),
+    ["b"],
+    "closed",
+  );
+  const layout = moving({ first: closed, bucket: "late" });
+  const leader = leaderOf(layout);
+  const { startedAt, stageAt } = layout.catalogue.moves.get("b")!;
+  const report = { startedAt, stageAt, logFenceMs: 0, absent: [], boots: [] };
+  for (const { id } of layout.nodes) {
+    leader.onReport(id, { kind: "move-report", state: "ready", ...report });
+  }
+  assert.equal(leader.next(CLOSED_MS_MAX - 1, layout), undefined);
+  assert.deepEqual([...leader.next(CLOSED_MS_MAX, layout)!.catalogue.moves.keys()], ["late"]);
 });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MOVE_STAGES } from "#src/core/model/buckets/catalogue.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 
@@ -49,17 +50,17 @@ test("sharding a group: all buckets switch in one layout, and keep the name of t
   assert.equal(new Set(BUCKETS.map((name) => catalogue.movedAt(name))).size, 1);
   assert.deepEqual(catalogue.get("third"), { group: "main", sharded: true });
   sim.declareBucket("new", { group: "main" }, "n2");
-  sim.runFor(1_000);
+  sim.runFor(3_000);
   assert.deepEqual(sim.layout.catalogue.get("new"), { group: "main", sharded: true });
-  assert.equal(sim.layout.catalogue.placementOf("new").endedAt, 0);
 });
 
 for (const stage of MOVE_STAGES) {
   test(`sharding a group: a member that dies in stage ${stage} cancels all of its moves`, () => {
     const { sim, sharded, shardUntil, finish } = start();
     shardUntil(stage);
-    const owner = sim.nodes.findLast((id) => id !== "n1" && id !== "n5")!;
-    sim.node(owner).crash();
+    // A member that has adopted the fence may have sent its last report already.
+    const isBehind = (id: NodeId): boolean => sim.layoutOf(id).epoch < sim.layout.epoch;
+    sim.node(stage === "fenced" ? sim.nodes.find(isBehind)! : "n4").crash();
     finish();
     assert.deepEqual(sharded(), [false, false, false]);
   });
@@ -86,4 +87,15 @@ test("sharding a group: a bucket that joins meanwhile is sharded with it", () =>
   finish();
   assert.deepEqual(sharded([...BUCKETS, "late"]), [true, true, true, true]);
   assert.equal(sim.layout.catalogue.movedAt("late"), sim.layout.catalogue.movedAt("third"));
+});
+
+test("rule M18: a declaration takes no bucket with keys into a sharded group", () => {
+  const { sim, until, shardUntil, finish } = start();
+  shardUntil("fenced");
+  finish();
+  sim.changeBucket("linearizable", { group: null }, "n2");
+  sim.runFor(1_000);
+  sim.declareBucket("linearizable", { group: "main" }, "n2");
+  until(() => sim.layout.catalogue.placementOf("linearizable").failure?.reason === "has-keys");
+  assert.equal(sim.layout.catalogue.get("linearizable"), undefined);
 });

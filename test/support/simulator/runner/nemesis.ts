@@ -77,7 +77,7 @@ export interface NemesisOptions {
   readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
   /** Temporary pauses of the layout change in progress. */
   readonly changePauses?: FaultPlan | undefined;
-  /** One of these buckets joins or leaves a group, or its move is canceled. */
+  /** One of these buckets joins or leaves a group, its group is sharded, or its move is canceled. */
   readonly moves?: (FaultPlan & { readonly buckets: readonly string[] }) | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
@@ -299,7 +299,8 @@ export class Nemesis {
     const { catalogue } = sim.layout;
     const cancels = catalogue.moves.has(bucket);
     if (!sim.isUp(node) || (cancels && !random.chance(CANCEL_RATE))) return;
-    sim.moveBucket(bucket, catalogue.isSharded(bucket) === cancels, node);
+    const keepsGroup = catalogue.namedGroupOf(bucket) !== undefined && random.chance(0.5);
+    sim.moveBucket(bucket, catalogue.isSharded(bucket) === cancels, node, keepsGroup);
   }
 
   #failRegion(random: Random, durationMs: number): void {

@@ -101,7 +101,11 @@ export class BucketMoveLeader {
       if (reports === undefined) isReady = false;
       else ready.push(...reports);
     }
-    if (!isReady) return undefined;
+    if (!isReady) {
+      // Members that are ready may wait for a bucket that has begun to move into the group.
+      const closedSince = this.#closedSince.get(catalogue.moves.get(first)!.startedAt) ?? Infinity;
+      return now >= closedSince + CLOSED_MS_MAX ? withMoveCanceled(layout, first) : undefined;
+    }
     const stages = buckets.map((bucket) => catalogue.moves.get(bucket)!.stage);
     const copying = buckets.filter((_, at) => stages[at] === "copying");
     if (copying.length > 0) return withMoveStage(layout, copying, "closed");

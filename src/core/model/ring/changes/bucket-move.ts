@@ -137,7 +137,9 @@ export function withMoveSwitched(
     const from = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain"));
     const last = { partition: from, logFenceMs: before.logFenceMs };
     const former = [last, ...before.former].slice(0, FORMER_PLACEMENTS_MAX);
-    const moved = { ...fences, partition, former, movedAt: at, endedAt: at };
+    // A bucket that enters another partition must not isolate that one.
+    const isIsolated = before.isIsolated && move.group === catalogue.groupOf(bucket);
+    const moved = { ...fences, partition, former, isIsolated, movedAt: at, endedAt: at };
     catalogue = settings.withPlacement(bucket, { ...moved, move: undefined });
   }
   return nextLayout(layout, catalogue, true);

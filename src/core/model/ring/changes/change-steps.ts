@@ -181,10 +181,12 @@ export function withBucketSettings(
   const replicas = Math.min(layout.ownersEach, layout.nextOwners(0).length);
   const problem = catalogue.checkQuorums(replicas, bucket);
   if (problem !== undefined) return { problem };
-  const mustMove = needsMove(before, bucket, catalogue);
+  const changesGroup = catalogue.namedGroupOf(bucket) !== before.namedGroupOf(bucket);
+  // Rule M18: Only a move detects keys, so a declaration needs one even for a sharded group.
+  const mustMove = needsMove(before, bucket, catalogue) || (ifEmpty && changesGroup);
   const mustBeEmpty = ifEmpty || layout.change !== undefined;
   // The switch of a move sets the group, so even a group that needs no move must wait for it.
-  const mustWait = mustMove || catalogue.namedGroupOf(bucket) !== before.namedGroupOf(bucket);
+  const mustWait = mustMove || changesGroup;
   // The move of a declaration would fail at the first key, so an explicit change replaces it.
   const isUsable = move !== undefined && !cancelsMove && (mustBeEmpty || !move.ifEmpty);
   if (mustWait && isUsable) return layout;

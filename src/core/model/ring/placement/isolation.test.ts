@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { BucketSettingsChange } from "../../buckets/catalogue.ts";
 import { keyOf } from "../../keys/key.ts";
 import { nodeId } from "../../node-id.ts";
-import { withBucketPlaced } from "../changes/bucket-move.ts";
-import type { Layout } from "../layout.ts";
+import { withBucketPlaced, withMoveSwitched } from "../changes/bucket-move.ts";
+import { withBucketSettings } from "../changes/change-steps.ts";
+import { Layout } from "../layout.ts";
 import { createStrategy } from "./create-strategy.ts";
 import { planChange, targetLayoutOf, withIsolation } from "./desired-layout.ts";
 import { planLayout } from "./placement.ts";
@@ -66,4 +68,17 @@ test("isolation: a later change keeps it, and replaces an owner within its zone"
   const next = valid(planChange(isolated, { ...target, nodes }));
   for (const id of staying) assert.deepEqual(partitionsOf(next, id), [partition]);
   assert.equal(new Set(next.owners(partition).map((id) => next.node(id)!.zone)).size, 3);
+});
+
+test("isolation: it outlasts the sharding of its group, but follows no bucket into another", () => {
+  const isolated = valid(withIsolation(clusterOf(ZONES), "main", true));
+  const staying = new Layout({ ...clusterOf(ZONES).data, catalogue: isolated.catalogue });
+  const isIsolatedAfter = (change: BucketSettingsChange): boolean => {
+    const moving = valid(withBucketSettings(staying, "b", change));
+    return withMoveSwitched(moving, ["b"], { logFenceMs: 0 }).catalogue.placementOf("b").isIsolated;
+  };
+  assert.deepEqual([{ sharded: true }, { group: false } as const].map(isIsolatedAfter), [
+    true,
+    false,
+  ]);
 });
