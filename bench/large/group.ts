@@ -179,8 +179,8 @@ class Traffic {
   }
 
   async check(): Promise<void> {
-    await inParallel(this.#stored.length, 64, async (at) => {
-      const number = this.#stored[at]!;
+    await inParallel(this.#stored.length, 64, async (index) => {
+      const number = this.#stored[index]!;
       assert.equal(await this.#bucket.get([`new${number}`, 0]), valueOf(number));
     });
   }

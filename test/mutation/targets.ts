@@ -208,8 +208,15 @@ export const TARGETS: readonly Target[] = [
     tests: ["src/core/repair/anti-entropy/", "test/quick/rules/anti-entropy-"],
   },
   {
-    sources: ["src/core/cluster/rebalance/bucket-moves/"],
-    tests: ["test/quick/rules/moves-"],
+    sources: [
+      "src/core/cluster/rebalance/bucket-moves/",
+      "src/core/model/ring/changes/bucket-move",
+    ],
+    tests: [
+      "src/core/model/ring/groups.test.ts",
+      "src/core/model/ring/placement/isolation.test.ts",
+      "test/quick/rules/moves-",
+    ],
   },
   {
     sources: ["src/core/cluster/rebalance/transfers/refill"],

@@ -149,10 +149,10 @@ async function restore(
   const declared = flags.prefix === undefined ? settingsOf(snapshot, client, exact) : [];
   // With a prefix, only a bucket without settings and keys gets its kind.
   if (flags.prefix === undefined) await restoreKinds(client, declared, options);
-  else
-    await restoreKinds(client, withShardingOfGroups(client, snapshot.buckets), {
-      dryRun: flags.dryRun,
-    });
+  else {
+    const saved = withShardingOfGroups(client, snapshot.buckets);
+    await restoreKinds(client, saved, { dryRun: flags.dryRun });
+  }
   const unit = flags.dryRun ? "keys compared" : "keys restored";
   const calls = new EveryReplica(client, flags.timeout);
   const onKey = (): void => progress.step(snapshot.rowCount, unit);

@@ -145,7 +145,8 @@ export class BucketMoveLeader {
       const reason = this.#failureOf(now, move, node, report);
       if (mayWait && (reason === "down" || reason === "full")) continue;
       if (reason !== undefined) return withMoveCanceled(layout, bucket, { node, reason });
-      if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
+      const isReady = report?.state === "ready" || report?.state === "needs-fence";
+      if (isReady && this.#deps.isUp(node)) ready.push(report);
     }
     // Rule M8: Any member may have a write that it has not sent, or one that is not in the rows.
     return ready.length + absent.length < layout.nodes.length ? undefined : ready;

@@ -1,4 +1,4 @@
-/** The buckets of a group are sharded together, on five nodes. */
+/** The buckets of a group are sharded together, on five simulated nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MOVE_STAGES } from "#src/core/model/buckets/catalogue.ts";
