@@ -213,6 +213,7 @@ export const TARGETS: readonly Target[] = [
       "src/core/model/ring/changes/bucket-move",
     ],
     tests: [
+      "src/core/model/ring/changes/bucket-move.test.ts",
       "src/core/model/ring/groups.test.ts",
       "src/core/model/ring/placement/isolation.test.ts",
       "test/quick/rules/moves-",

@@ -50,9 +50,9 @@ test("tombstones: are collected on all nodes, and deleted keys do not reappear",
     await texts.put("stays", "v", { w: "all" });
     // GC starts during the deletes, and it aborts a request that lasts for two of its short epochs.
     for (let n = 0; n < KEYS; n++) await eventually("a delete", () => texts.delete(`k${n}`));
-    // Each node keeps only the live key and the row that stores its GC epoch.
+    // Each node keeps only the live key.
     await become(dev, (nodes) =>
-      nodes.every(({ keys, tombstones }) => keys! <= 2 && tombstones!.gcEpoch > 0),
+      nodes.every(({ keys, tombstones }) => keys === 1 && tombstones!.gcEpoch > 0),
     );
     for (let n = 0; n < KEYS; n++) assert.equal(await texts.get(`k${n}`, { r: "all" }), undefined);
     assert.equal(await texts.get("stays", { r: "all" }), "v");

@@ -37,10 +37,7 @@ export function expectMembers(cluster: GrowingCluster, by: number, ids: string):
 /** Waits until the members store this many rows together, including tombstones. */
 export function expectRows(cluster: GrowingCluster, by: number, count: number): Promise<void> {
   return until(cluster, by, async (store) => {
-    // A node that has collected tombstones also has a row for its GC epoch.
-    const rows = (await store.status()).map(
-      (each) => each.keys - Math.sign(each.tombstones.gcEpoch),
-    );
+    const rows = (await store.status()).map(({ keys }) => keys);
     assert.equal(
       rows.reduce((sum, each) => sum + each),
       count,

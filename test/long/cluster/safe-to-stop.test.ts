@@ -40,6 +40,7 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
     assert.deepEqual(refill, {
       remaining: 0,
       completed: 256,
+      checkedRows: 0,
       rows: 1,
       waitsFor: [],
       damagedAt: [],

@@ -78,7 +78,7 @@ async function checkQuery(expr: string, template = ""): Promise<void> {
   );
   await requireSeries(expr, labels);
   for (const selector of expr.match(SELECTOR) ?? assert.fail(`${expr} has no metric`)) {
-    const alternatives = /\w+(?:\|\w+)+/.exec(selector)?.[0] ?? "";
+    const alternatives = /[\w-]+(?:\|[\w-]+)+/.exec(selector)?.[0] ?? "";
     for (const each of alternatives.split("|")) {
       await requireSeries(selector.replace(alternatives, each));
     }

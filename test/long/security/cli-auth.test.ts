@@ -176,6 +176,7 @@ test("auth: admin methods need a grant, and raw rows need data grants too", asyn
         settings,
         { flags: "" },
         { isOn: false },
+        { group: "b", isOn: false },
         { node: { id: node, address: "", weight: 1, zone: "" }, freeBytes: 0 },
         { partition: 0, keyHash: 0 },
         { action: "backup", result: "started" },

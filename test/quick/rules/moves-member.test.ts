@@ -234,6 +234,18 @@ function leaderOf(layout: Layout): BucketMoveLeader {
   return leader;
 }
 
+/** All members have reported that they are ready for the next step of these buckets. */
+function readyLeaderOf(layout: Layout, buckets: readonly string[]): BucketMoveLeader {
+  const leader = leaderOf(layout);
+  for (const { startedAt, stageAt } of buckets.map((each) => layout.catalogue.moves.get(each)!)) {
+    const report = { startedAt, stageAt, logFenceMs: 0, absent: [], boots: [] };
+    for (const { id } of layout.nodes) {
+      leader.onReport(id, { kind: "move-report", state: "ready", ...report });
+    }
+  }
+  return leader;
+}
+
 test("rule M4: the owners have different partners, whichever of them stay", () => {
   for (const future of ["e d c", "a c z", "z b c", "b a z", "c me a"].map((all) =>
     all.split(" "),
@@ -497,12 +509,23 @@ test("bucket move: a closed group waits a bounded time for a bucket that has beg
     "closed",
   );
   const layout = moving({ first: closed, bucket: "late" });
-  const leader = leaderOf(layout);
-  const { startedAt, stageAt } = layout.catalogue.moves.get("b")!;
-  const report = { startedAt, stageAt, logFenceMs: 0, absent: [], boots: [] };
-  for (const { id } of layout.nodes) {
-    leader.onReport(id, { kind: "move-report", state: "ready", ...report });
-  }
+  const leader = readyLeaderOf(layout, ["b"]);
   assert.equal(leader.next(CLOSED_MS_MAX - 1, layout), undefined);
   assert.deepEqual([...leader.next(CLOSED_MS_MAX, layout)!.catalogue.moves.keys()], ["late"]);
+});
+
+test("bucket move: a group takes no step of its sharding together with a bucket that joins it", () => {
+  const grouped = withBucketPlaced(FIRST, "b", { group: "g" }) as Layout;
+  const sharding = moving({ first: grouped, change: { sharded: true } });
+  const layout = moving({ first: sharding, bucket: "late" });
+  const { moves } = readyLeaderOf(layout, ["b", "late"]).next(0, layout)!.catalogue;
+  assert.deepEqual([moves.get("b")!.stage, moves.get("late")!.stage], ["copying", "closed"]);
+});
+
+test("bucket move: a sharding is canceled if a further bucket of its group cannot follow", () => {
+  const first = withBucketPlaced(FIRST, "b", { group: "g" }) as Layout;
+  const sharding = moving({ first, change: { sharded: true } });
+  const indexes = { byName: { paths: ["name"], unique: true } };
+  const layout = withBucketPlaced(sharding, "c", { group: "g", indexes }) as Layout;
+  assert.equal(leaderOf(layout).next(0, layout)!.catalogue.moves.size, 0);
 });

@@ -77,11 +77,8 @@ export function withMoveStarted(
     };
   }
   for (const each of bucketsMovingWith(started, bucket)) {
-    const settings = settingsAfter(
-      catalogue,
-      each,
-      each === bucket ? move : { ...move, newKind: undefined },
-    );
+    const own = each === bucket ? move : { ...move, newKind: undefined };
+    const settings = settingsAfter(catalogue, each, own);
     if ("problem" in settings) return settings;
   }
   return nextLayout(layout, started);
