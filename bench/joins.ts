@@ -5,7 +5,7 @@
  *
  * The time runs from the agreement on the change until all partitions have moved.
  *
- * `benchMove` compares such a join with the move that shards a linearizable group.
+ * `benchMove` compares both kinds of join with the move that shards a linearizable group.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -21,7 +21,7 @@ import { at, freePorts } from "../test/support/ports.ts";
 import { TcpProxy } from "../test/support/faults/tcp-proxy.ts";
 import { inParallel } from "./large/data-set.ts";
 import { type LoadSample, startMixedLoad } from "./mixed-load.ts";
-import { table } from "./report.ts";
+import { duration, rate, table } from "./report.ts";
 import { cpuMicroseconds } from "./stores/processes.ts";
 
 interface Join {
@@ -31,6 +31,14 @@ interface Join {
   readonly cpuUsPerRow: readonly number[];
   /** The higher p99 of gets and puts, before and during the join. */
   readonly p99Ms?: readonly number[];
+}
+
+interface MoveCase {
+  readonly name: string;
+  readonly rows: number;
+  readonly seconds: number;
+  readonly cpuMs: number;
+  readonly failed: number;
 }
 
 export interface JoinResult extends Join {
@@ -77,9 +85,12 @@ export async function benchJoins(engine: string, keys: number): Promise<readonly
   return results;
 }
 
-/** Both run under the same load. The join replaces an owner of the group, and so has all rows. */
+/**
+ * All cases run under the same load. A node replaces an owner of the group, the group is sharded,
+ * and a fourth node joins. That node receives three quarters of the rows.
+ */
 export async function benchMove(engine: string, keys: number): Promise<string> {
-  const results: { name: string; seconds: number; cpuMs: number; failed: number }[] = [];
+  const results: MoveCase[] = [];
   await withCluster(engine, async (cluster) => {
     const seeds = [cluster.addresses[0]!];
     await using store = await connect(seeds);
@@ -87,7 +98,11 @@ export async function benchMove(engine: string, keys: number): Promise<string> {
     await bucket.configure({ group: bucket.name });
     await using load = await startMixedLoad(seeds, 5_000, VALUE_BYTES, bucket.name);
     await fillBucket(keys, (items) => bucket.batch(items, { timeoutMs: 30_000 }));
-    const measure = async (name: string, run: (onStarted: () => void) => Promise<unknown>) => {
+    const measure = async (
+      name: string,
+      rows: number,
+      run: (onStarted: () => void) => Promise<unknown>,
+    ) => {
       const ended = new AbortController();
       let started: { at: number; cpuMs: number; paced: Promise<LoadSample> } | undefined;
       await run(() => {
@@ -96,22 +111,33 @@ export async function benchMove(engine: string, keys: number): Promise<string> {
       }).finally(() => ended.abort());
       const seconds = (performance.now() - started!.at) / 1_000;
       const cpuMs = cluster.totalCpuMs() - started!.cpuMs;
-      results.push({ name, seconds, cpuMs, failed: (await started!.paced).failed });
+      results.push({ name, rows, seconds, cpuMs, failed: (await started!.paced).failed });
       console.error(`${engine}, ${name}: ${seconds.toFixed(1)} s`);
     };
-    await measure("join", (onStarted) => cluster.join({ replaces: "n2", onStarted }));
+    await measure("A node replaces an owner of the group", keys, (onStarted) =>
+      cluster.join({ replaces: "n2", onStarted }),
+    );
     await cluster.awaitRemoval(2);
-    await measure("move", (onStarted) => {
+    await measure("The group is sharded", keys, (onStarted) => {
       onStarted();
       return bucket.configure({ group: false });
     });
+    await measure("A fourth node joins", 0.75 * keys, (onStarted) => cluster.join({ onStarted }));
   });
-  const rows = results.map(({ name, seconds, cpuMs, failed }) => {
-    const figures = [keys / seconds, (1_000 * cpuMs) / keys, failed];
-    const share = (results[0]!.seconds / seconds).toFixed(2);
-    return [engine, name, share, ...figures.map((each) => each.toFixed(0))];
+  const rateOf = ({ rows, seconds }: MoveCase): number => rows / seconds;
+  const lines = results.map((each) => {
+    const { name, rows, seconds, cpuMs, failed } = each;
+    const share = (rateOf(results[1]!) / rateOf(each)).toFixed(2);
+    const cpu = `${Math.round((1_000 * cpuMs) / rows)} µs`;
+    return [name, duration(1_000 * seconds), rate(rateOf(each)), share, cpu, `${failed}`];
   });
-  return table(["engine", "case", "of the join", "rows/s", "µs per row", "failed calls"], rows);
+  const head = [
+    `${rate(keys)} rows on \`${engine}\``,
+    "Time",
+    "Rows per second",
+    "The move ÷ this",
+  ];
+  return table([...head, "CPU time per row", "Failed calls"], lines, 1);
 }
 
 export function formatJoins(results: readonly JoinResult[]): string {

@@ -8,13 +8,13 @@ import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs, publishJobs } from "./jobs.ts";
 import { benchJoins, benchMove, formatJoins } from "./joins.ts";
-import { benchGroup, benchGrowth, publishGroup } from "./large/group.ts";
+import { benchGroup, benchGrowth } from "./large/group.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchMemory, MEMORY_PARTS } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
 import { benchOpening, KEY_KINDS } from "./opening.ts";
-import { type RoundPlan, table } from "./report.ts";
-import { benchStarts, publishStarts } from "./starts.ts";
+import { publishRun, type RoundPlan, table } from "./report.ts";
+import { benchStarts } from "./starts.ts";
 import {
   type CaseResult,
   CASES,
@@ -143,7 +143,9 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   },
   async moves() {
     for (const engine of chosen.length > 0 ? chosen : ["log"]) {
-      console.log(await benchMove(engine, flag("keys", 1_000_000)));
+      const report = await benchMove(engine, flag("keys", 1_000_000));
+      console.log(report);
+      if (isRecorded && chosen.length === 0) publishRun("moves", report);
     }
   },
   async large() {
@@ -155,12 +157,12 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const keys = Math.ceil(flag("keys", 10_000_000));
     const report = await withDataDirectory((dir) => benchGroup(keys, dir));
     console.log(report);
-    if (isRecorded) publishGroup("group", report);
+    if (isRecorded) publishRun("group", report);
   },
   async growth() {
     const report = await benchGrowth(Math.ceil(flag("keys", 2_000_000)));
     console.log(report);
-    if (isRecorded) publishGroup("growth", report);
+    if (isRecorded) publishRun("growth", report);
   },
   async opening() {
     console.log(await benchOpening(select(chosen, KEY_KINDS), flag("keys", 1_000_000)));
@@ -169,7 +171,8 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     for (const kind of select(chosen.length > 0 ? chosen : ["tuples"], ["tuples", "ttls"])) {
       const report = await benchStarts(flag("keys", 6_500_000), kind === "ttls", values.baseline);
       console.log(report);
-      if (isRecorded && chosen.length === 0 && values.baseline === undefined) publishStarts(report);
+      if (isRecorded && chosen.length === 0 && values.baseline === undefined)
+        publishRun("starts", report);
     }
   },
   micro() {

@@ -82,6 +82,11 @@ export function replaceResults(bench: string, paragraphs: readonly string[]): vo
   console.error(`updated ${PAGE}`);
 }
 
+/** Replaces the results of a benchmark that has only one round. */
+export function publishRun(bench: string, report: string): void {
+  replaceResults(bench, [report, `Measured on ${today()} in one run.\n${machineAndVersions([])}`]);
+}
+
 /** Returns the rows of a benchmark's first table. An empty cell repeats the one above. */
 export function readResults(bench: string): Record<string, string>[] {
   const lines = splitPage(bench)[1].trim().split("\n\n")[0]!.split("\n");

@@ -1,12 +1,12 @@
 /**
  * Measures a store with many tuple keys in one group: its start after a kill and after a close, and
- * then its heap and its longest turn under inserts. Each build gets a copy of one store.
+ * then its heap and its longest turn under inserts. Each build gets a store with the same rows.
  */
 import { spawnSync } from "node:child_process";
-import { cpSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { duration, machineAndVersions, replaceResults, table, today } from "./report.ts";
+import { duration, table } from "./report.ts";
 import type { StartFigures, StartRun } from "./starts-process.ts";
 import { withDataDirectory } from "./stores/comparison.ts";
 
@@ -33,15 +33,13 @@ export function benchStarts(keys: number, hasTtls: boolean, baseline?: string): 
     const own = new URL("../bundle/index.js", import.meta.url).href;
     const other = baseline && pathToFileURL(resolve(baseline, "dist/bundle/index.js")).href;
     const stored = keys - Math.min(INSERTS_MAX, keys >> 1);
-    const filled = { dataDir: join(dir, "filled"), bundle: other ?? own, keys, stored, hasTtls };
-    for (const step of ["create", "fill"] as const) runProcess({ ...filled, step });
     const builds = (other === undefined ? [own] : [own, other]).map((bundle): Figures => {
-      const copy = { ...filled, dataDir: join(dir, "copy"), bundle };
-      cpSync(filled.dataDir, copy.dataDir, { recursive: true });
+      const run = { dataDir: join(dir, "store"), bundle, keys, stored, hasTtls };
+      for (const step of ["create", "fill"] as const) runProcess({ ...run, step });
       const [killed, closed] = (["close", "insert"] as const).map(
-        (step) => JSON.parse(runProcess({ ...copy, step })) as StartFigures,
+        (step) => JSON.parse(runProcess({ ...run, step })) as StartFigures,
       );
-      rmSync(copy.dataDir, { recursive: true });
+      rmSync(run.dataDir, { recursive: true });
       return { killed: killed!, closed: closed! };
     });
     const rows = ROWS.map(([name, read, format]) => {
@@ -52,13 +50,6 @@ export function benchStarts(keys: number, hasTtls: boolean, baseline?: string): 
     const heads = other === undefined ? [] : ["Baseline", "Ratio"];
     return table([`${keys.toLocaleString("en")} keys`, "This build", ...heads], rows, 1);
   });
-}
-
-export function publishStarts(report: string): void {
-  replaceResults("starts", [
-    report,
-    `Measured on ${today()} in one run.\n${machineAndVersions([])}`,
-  ]);
 }
 
 function mebibytes(bytes: number): string {

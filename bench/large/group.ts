@@ -19,7 +19,7 @@ import { RunningProcess } from "../../test/support/clusters/cli.ts";
 import { startCluster } from "../../test/support/clusters/process-cluster.ts";
 import { at, freePorts } from "../../test/support/ports.ts";
 import { procMiB } from "../../test/support/process-memory.ts";
-import { duration, machineAndVersions, replaceResults, table, today } from "../report.ts";
+import { duration, table } from "../report.ts";
 import { GROUP_KEYS, inParallel, randomBelow, tupleKey } from "./data-set.ts";
 
 const BATCH_KEYS = 250;
@@ -138,10 +138,6 @@ export async function benchGrowth(keys: number): Promise<string> {
   await traffic.check();
   const head = [`${keys.toLocaleString("en-US")} keys`, "Time", "Longest gap in progress"];
   return table([...head, "Calls", "Failed", "Slowest"], rows, 1);
-}
-
-export function publishGroup(bench: "group" | "growth", report: string): void {
-  replaceResults(bench, [report, `Measured on ${today()} in one run.\n${machineAndVersions([])}`]);
 }
 
 /** Gets of the loaded keys and puts of new ones, at a fixed rate and with default options. */

@@ -34,7 +34,7 @@ import { TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
-import { decodeRow, encodeRow, wrapRecord } from "#src/core/storage/row.ts";
+import { decodeRow, encodeRow, recordBytesOf, wrapRecord } from "#src/core/storage/row.ts";
 import type { PushSource } from "#src/core/stream/push.ts";
 import type { PushSink } from "#src/core/stream/pushes.ts";
 
@@ -302,6 +302,7 @@ test("rule M5: a row stays damaged although its key has a copy", (t) => {
     const member = new Member({ ifEmpty });
     const { key, layout } = member;
     t.mock.method(member.engine, "get", () => DAMAGED);
+    t.mock.method(member.engine, "scan", () => ({ entries: [], damaged: [key], next: undefined }));
     member.send().mover.onWritten(0, { partition: targetOf(layout, key)!, key });
     assert.deepEqual([member.recipients, member.state], [[], "working"]);
   }
@@ -319,6 +320,13 @@ test("rule M12: a member sends its rows again for a new boot, and not for a new 
 test("rule M8: no member is left out of a linearizable bucket's move while it is up", () => {
   const layout = moving({});
   assert.equal(leaderOf(layout).next(0, layout), undefined);
+});
+
+test("rule M1: a member sends the row of a write, and not the one that its walk has read before", () => {
+  const member = new Member({}, [VALUE]);
+  member.mover.advance(member.now);
+  const { source } = member.write(TOMBSTONE).pushes.get(SELF)!;
+  assert.deepEqual(source.read(member.now, member.key)!.record, recordBytesOf(TOMBSTONE));
 });
 
 test("rule M1: a member that has dropped a write for lack of memory is never ready", () => {

@@ -88,7 +88,7 @@ test("every checker has an injected bug to find", () => {
     hasLibraryClients: true,
   };
   const factories = [false, true].flatMap((isLinearizable) =>
-    checkersFor({ ...features, isLinearizable }),
+    checkersFor({ ...features, isLinearizable, hasMoves: isLinearizable }),
   );
   const checkers = [...new Set(factories.map((factory) => factory(sim).id)), ...others];
   const injected = new Set([...INJECTED_BUGS.values()].map(({ checker }) => checker));

@@ -414,9 +414,10 @@ export class LogEngine implements Engine {
       keyspace === undefined
         ? keys.walk(partition, from ?? FIRST_POSITION, limit, numbers)
         : keys.keyspaces.walk(partition, keyspace, Number(from ?? 0), limit, numbers);
+    const records = new NearbyRecords(this.#disk, this.#index, numbers);
     for (const number of numbers) {
       const key = keys.keyOf(number);
-      const row = this.#rowOf(number, partition, key);
+      const row = this.#rowOf(number, partition, key, records);
       if (row === DAMAGED) damaged.push(key);
       else entries.push({ key, row });
     }

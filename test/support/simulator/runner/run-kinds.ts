@@ -146,7 +146,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     apply: withJournal,
   },
   moves: {
-    description: "also move the buckets, by changing their setting group",
+    description: "also move the buckets, and shard their groups",
     share: 0.12,
     apply: withMoves,
   },

@@ -14,12 +14,12 @@ import type { BucketMove } from "../../../model/buckets/catalogue.ts";
 import { type Key, kindOf } from "../../../model/keys/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/node-id.ts";
-import { DAMAGED, type RowAddress } from "../../../storage/engine.ts";
-import { isDeadRow, recordBytesOf } from "../../../storage/row.ts";
+import { DAMAGED } from "../../../storage/engine.ts";
+import { isDeadRow, recordBytesOf, wrapRecord } from "../../../storage/row.ts";
 import type { BlockRow } from "../../../stream/block.ts";
 import type { Push, PushJob } from "../../../stream/push.ts";
 import type { Pushes } from "../../../stream/pushes.ts";
-import { BucketWalk } from "./bucket-walk.ts";
+import { BucketWalk, type WalkedRow } from "./bucket-walk.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 
 export interface BucketCopyDeps extends Pick<RebalanceDeps, "self" | "rows"> {
@@ -35,6 +35,8 @@ export interface BucketCopyDeps extends Pick<RebalanceDeps, "self" | "rows"> {
 const WALK_AHEAD_KEYS = 1_024;
 /** The bucket is closed only once the remaining keys of each owner take a few blocks. */
 const REMAINING_AT_CLOSE_MAX = 1_024;
+/** The walk keeps an unsent row up to this size, which saves a second read from the disk. */
+const KEPT_ROW_BYTES_MAX = 4_096;
 const UNSENT_MAX = 262_144;
 const UNCHARGED: PushJob = { readyAt: 0, charge: () => {} };
 
@@ -68,6 +70,8 @@ export class BucketCopy {
   readonly #damaged: Set<Key> = new Set();
   /** In a move that needs an empty bucket, the keys that were live when they were last sent. */
   readonly #live: Set<Key> = new Set();
+  /** The unsent rows as the walk has read them. */
+  readonly #kept: Map<Key, Uint8Array> = new Map();
   #walkAt: Instant = 0;
   #hasOverflowed = false;
 
@@ -111,12 +115,17 @@ export class BucketCopy {
     return this.#largest("unsentCount") < WALK_AHEAD_KEYS ? this.#walkAt : Infinity;
   }
 
-  add(now: Instant, { partition, key }: RowAddress): void {
+  add(now: Instant, { partition, key, row }: WalkedRow): void {
     const layout = this.#deps.layout();
     const target = targetOf(layout, key);
     if (layout.partitioner.of(key) !== partition || target === undefined) return;
     this.#damaged.delete(key);
-    for (const owner of this.#recipientsOf(key, partition, target)) {
+    const recipients = this.#recipientsOf(key, partition, target);
+    const isKept = row !== undefined && row.length <= KEPT_ROW_BYTES_MAX && recipients.length > 0;
+    // Rule M1: A write makes the row that the walk has read outdated.
+    this.#kept.delete(key);
+    if (isKept) this.#kept.set(key, wrapRecord(0, recordBytesOf(row)));
+    for (const owner of recipients) {
       const push = this.#pushTo(now, owner);
       this.#hasOverflowed ||= push.size + this.#damaged.size >= UNSENT_MAX;
       if (!this.#hasOverflowed) push.add(now, key);
@@ -150,13 +159,13 @@ export class BucketCopy {
    * have missed, which makes a change feed read the key again. A copy has no journal entry, so it
    * would otherwise make a write visible that the feed's last read has missed.
    */
-  #recipientsOf(key: Key, partition: number, target: number): Iterable<NodeId> {
+  #recipientsOf(key: Key, partition: number, target: number): readonly NodeId[] {
     const { self } = this.#deps;
     const layout = this.#deps.layout();
     const [present, future] = [layout.owners(partition), layout.owners(target)];
     if (!this.isInPairs) {
       const { isLinearizable } = layout.catalogue.rulesOf(key);
-      return isLinearizable ? future : new Set([...future, ...present]);
+      return isLinearizable ? future : [...new Set([...future, ...present])];
     }
     return target === partition || !present.includes(self)
       ? []
@@ -189,7 +198,8 @@ export class BucketCopy {
 
   #read(key: Key): BlockRow | undefined {
     const { rows, layout, wallMs } = this.#deps;
-    const row = rows.get(layout().partitioner.of(key), key);
+    const row = this.#kept.get(key) ?? rows.get(layout().partitioner.of(key), key);
+    this.#kept.delete(key);
     // Rule M5: The row may have had a write that too few other owners have.
     if (row === DAMAGED) this.#damaged.add(key);
     if (this.#move.ifEmpty && kindOf(key) !== "chunk") {

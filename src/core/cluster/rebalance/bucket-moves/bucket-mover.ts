@@ -28,6 +28,7 @@
  *     bucket-mover.ts ──▶ bucket-copy.ts ──rows──▶ bucket-mover.ts of a future owner
  *            └──reports──▶ bucket-move-leader.ts ──▶ model/ring/changes/bucket-move.ts
  */
+import { RECORD_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { allVoters } from "../../register/joint-quorum.ts";
 import {
@@ -218,9 +219,9 @@ export class BucketMover {
   }
 
   /** Call this for each write of a row, and when a row turns out to be damaged. */
-  onWritten(now: Instant, row: RowAddress): void {
+  onWritten(now: Instant, { partition, key }: RowAddress): void {
     // Rule M1: The walk may have passed the row, and the copy would lack this write.
-    if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(now, row);
+    if (this.#moves.size > 0) this.#moves.get(bucketOf(key))?.copy.add(now, { partition, key });
   }
 
   /** The rejected write may have been a version that the replicas of a linearizable bucket need. */
@@ -300,7 +301,11 @@ export class BucketMover {
       get readyAt() {
         return layout().catalogue.moves.get(bucket)?.stage === "copying" ? job.readyAt : 0;
       },
-      charge: (now, rows, bytes) => job.charge(now, rows, bytes),
+      charge: (now, rows, bytes) => {
+        // A push is charged for merging its rows, but those of a pair are new, as in a transfer.
+        const isInPairs = this.#moves.get(bucket)?.copy.isInPairs;
+        job.charge(now, isInPairs ? rows / RECORD_ROWS : rows, bytes);
+      },
     };
   }
 

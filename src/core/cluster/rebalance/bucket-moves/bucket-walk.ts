@@ -7,6 +7,11 @@ const KINDS = ["plain", "tuple", "chunk"] as const;
 /** Few rows, because a scan reads them in full however large they are. */
 const SLICE_ROWS = 32;
 
+export interface WalkedRow extends RowAddress {
+  /** It is missing if the row is damaged, and is valid only until the next write. */
+  readonly row?: Uint8Array;
+}
+
 export class BucketWalk {
   readonly #rows: RowStore;
   /** The keyspaces that had rows at the start. The last one is being read. */
@@ -43,14 +48,15 @@ export class BucketWalk {
   }
 
   /** Includes damaged rows. After a gap, the engine has failed, and the walk never ends. */
-  next(): readonly RowAddress[] {
+  next(): readonly WalkedRow[] {
     const { partition, name } = this.#remaining.at(-1)!;
     const slice = this.#rows.scan(partition, this.#position, SLICE_ROWS, name);
     if (slice.hasGap) return [];
     this.#position = slice.next;
     if (slice.next === undefined) this.#remaining.pop();
-    const keys = [...slice.entries.map(({ key }) => key), ...(slice.damaged ?? [])];
-    this.#listedCount += keys.length;
-    return keys.map((key) => ({ partition, key }));
+    const rows: WalkedRow[] = slice.entries.map(({ key, row }) => ({ partition, key, row }));
+    for (const key of slice.damaged ?? []) rows.push({ partition, key });
+    this.#listedCount += rows.length;
+    return rows;
   }
 }
