@@ -13,7 +13,7 @@
  * A key is skipped if several faults may have destroyed its rows since the move has started.
  */
 import { readLog } from "#src/core/commit-log/log-store.ts";
-import { type CausalContext, descends } from "#src/core/model/causality/context.ts";
+import { type CausalContext, descends, joinContexts } from "#src/core/model/causality/context.ts";
 import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { targetOf } from "#src/core/model/ring/changes/bucket-move.ts";
@@ -155,18 +155,24 @@ class MovedRowsChecker extends BaseChecker {
     if (layout.epochOf(partition) !== move.switchedAt) return;
     if (!this.counts(move.losses.filter((each) => (each ?? key) === key).length <= 1)) return;
     const owners = layout.owners(partition);
+    const counted = new Map<NodeId, CausalContext>();
+    for (const node of owners.filter((each) => this.#isCounted(each, partition, key))) {
+      const own = recordOf(this.run.durableStoredRow(node, partition, key));
+      if (own !== undefined) counted.set(node, this.#collected.with(key, own.context));
+    }
     for (const write of writes) {
-      const lacking = owners.filter((node) => {
-        const own = recordOf(this.run.durableStoredRow(node, partition, key));
-        if (own === undefined || !this.#isCounted(node, partition, key)) return false;
-        return !descends(this.#collected.with(key, own.context), write);
+      const lacking = [...counted.keys()].filter((node) => !descends(counted.get(node)!, write));
+      // A context can have several writes, and each of its owners may lack a different one.
+      const quorum = move.needsAll ? 1 : Math.ceil(owners.length / 2);
+      const isMissed = subsetsOf(lacking, quorum).some((nodes) => {
+        return !descends(nodes.map((node) => counted.get(node)!).reduce(joinContexts), write);
       });
       const forgetful = lacking.find((node) => {
         return descends(move.copiesAtCrash.get(node)?.get(key) ?? [], write);
       });
       if (forgetful !== undefined) {
         this.#report("M12 to M14", key, `${forgetful} counts without a copy that it had stored`);
-      } else if (move.needsAll ? lacking.length > 0 : 2 * lacking.length >= owners.length) {
+      } else if (isMissed) {
         this.#report("M1 to M9", key, `${lacking.join(", ")} lack a write of its old rows`);
       }
     }
@@ -185,4 +191,11 @@ class MovedRowsChecker extends BaseChecker {
     if (this.violations.length >= VIOLATIONS_MAX) return;
     this.violations.push(`${rule}, ${key} at ${this.run.now} ms: ${problem}`);
   }
+}
+
+function subsetsOf<Item>(items: readonly Item[], size: number): readonly (readonly Item[])[] {
+  if (size === 0) return [[]];
+  return items.flatMap((item, at) => {
+    return subsetsOf(items.slice(at + 1), size - 1).map((rest) => [item, ...rest]);
+  });
 }
