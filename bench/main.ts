@@ -171,8 +171,8 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     for (const kind of select(chosen.length > 0 ? chosen : ["tuples"], ["tuples", "ttls"])) {
       const report = await benchStarts(flag("keys", 6_500_000), kind === "ttls", values.baseline);
       console.log(report);
-      if (isRecorded && chosen.length === 0 && values.baseline === undefined)
-        publishRun("starts", report);
+      const isStandard = chosen.length === 0 && values.baseline === undefined;
+      if (isRecorded && isStandard) publishRun("starts", report);
     }
   },
   micro() {

@@ -2,7 +2,8 @@
  * Restores the bucket settings of a backup. The kind, the conflict rule, the quorums and the group
  * come before the keys, because they decide how and where those are written. The other settings
  * follow the keys, so that a size limit or an index does not hold them up. A bucket that already
- * has keys changes its kind or its group only with `overwrite`.
+ * has keys changes its kind or its group only with `overwrite`. A group that the cluster has stays
+ * sharded or unsharded, because only `gramme group shard` checks what a change would break.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { BackupError } from "../../backup/storage/backup-error.ts";
@@ -17,7 +18,11 @@ import {
   replacementBy,
 } from "../../core/model/buckets/catalogue.ts";
 import { movesKeys } from "../../core/model/ring/groups.ts";
-import { isQueue, QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
+import {
+  isQueue,
+  PARTITION_KEY_PATH,
+  QUEUE_INDEXES,
+} from "../../core/model/buckets/index-definition.ts";
 import { configureWithProgress } from "../kv/configure.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { printStderr } from "../shared/output.ts";
@@ -37,27 +42,6 @@ interface SettingsOptions {
 const LAYOUT_WAIT_MS = 50;
 const LAYOUT_WAITS_MAX = 100;
 
-/**
- * A group is sharded as a whole. If the cluster has buckets in a group that are not restored, those
- * therefore decide whether the restored ones are sharded.
- */
-export function withShardingOfGroups(
-  client: RemoteClient,
-  entries: readonly CatalogueEntry[],
-): readonly CatalogueEntry[] {
-  const { catalogue } = client.layout();
-  const restored = new Set(entries.map(([bucket]) => bucket));
-  return entries.map(([bucket, saved]) => {
-    const { group } = saved;
-    const others = group ? catalogue.bucketsOf(group).filter((each) => !restored.has(each)) : [];
-    const sharded = others.every((each) => catalogue.isSharded(each));
-    if (others.length === 0 || sharded === (saved.sharded === true)) return [bucket, saved];
-    const state = sharded ? "sharded" : "not sharded";
-    printStderr(`unlike in the backup, bucket ${bucket} is ${state}, as its group ${group} is now`);
-    return [bucket, changedSettings(saved, { sharded })];
-  });
-}
-
 /** Throws if a bucket cannot get its kind. `restoreSettings` reports the other failures. */
 export async function restoreKinds(
   client: RemoteClient,
@@ -65,7 +49,8 @@ export async function restoreKinds(
   options: SettingsOptions,
 ): Promise<void> {
   if (options.dryRun) return;
-  for (const [bucket, saved] of entries) {
+  for (const [bucket, inBackup] of entries) {
+    const saved = withPresentSharding(client, bucket, inBackup) ?? inBackup;
     const current = client.layout().catalogue.get(bucket) ?? {};
     const first = neededByKeys(saved);
     if (isSame(neededByKeys(current), first)) continue;
@@ -94,6 +79,25 @@ export async function restoreKinds(
   }
 }
 
+/** Returns undefined if the cluster has no bucket in the group of these settings. */
+function withPresentSharding(
+  client: RemoteClient,
+  bucket: string,
+  saved: BucketSettings,
+): BucketSettings | undefined {
+  const { catalogue } = client.layout();
+  const group = catalogueWith(bucket, saved).namedGroupOf(bucket);
+  const members = group ? catalogue.bucketsOf(group).filter((each) => catalogue.get(each)) : [];
+  if (members.length === 0) return undefined;
+  const deciding = members.includes(bucket) ? [bucket] : members;
+  const sharded = deciding.every((each) => catalogue.isSharded(each));
+  const indexes = Object.entries(saved.indexes ?? {}).map(([name, index]) => {
+    const { paths } = index;
+    return [name, sharded && paths[0] !== PARTITION_KEY_PATH ? { paths } : index] as const;
+  });
+  return changedSettings({ ...saved, indexes: Object.fromEntries(indexes) }, { sharded });
+}
+
 /** A bucket that has keys cannot become a queue, so a queue needs its index first. */
 function neededByKeys(settings: BucketSettings): BucketSettings {
   const { kind, conflicts, group, sharded, r, w, quorums } = settings;
@@ -118,17 +122,25 @@ export async function restoreSettings(
   // One bucket must give up a Redis database before another one can hold it.
   const rank = ([, { database }]: CatalogueEntry): number => Number(database !== undefined);
   const ordered = entries.toSorted((one, other) => rank(one) - rank(other));
-  for (const entry of ordered) results.push(await restoreBucket(client, entry, options));
+  for (const [bucket, saved] of ordered) {
+    const { sharded } = withPresentSharding(client, bucket, saved) ?? saved;
+    if (sharded !== saved.sharded) {
+      const state = sharded ? "sharded, so no index is unique over all its keys" : "not sharded";
+      printStderr(`unlike in the backup, the group of bucket ${bucket} is ${state}`);
+    }
+    results.push(await restoreBucket(client, [bucket, saved], options));
+  }
   return results;
 }
 
 async function restoreBucket(
   client: RemoteClient,
-  [bucket, saved]: CatalogueEntry,
+  [bucket, inBackup]: CatalogueEntry,
   { overwrite = false, dryRun = false }: SettingsOptions,
 ): Promise<SettingsResult> {
   const { catalogue } = client.layout();
-  const current = catalogue.get(bucket);
+  const adapted = withPresentSharding(client, bucket, inBackup);
+  const [current, saved] = [catalogue.get(bucket), adapted ?? inBackup];
   if (isSame(current ?? {}, saved)) return { bucket, result: "present" };
   // Neither `restoreKinds` nor a drop of the bucket leaves settings that differ from the backup.
   const remains = [neededByKeys(saved), changedSettings(saved, removalOf(bucket, saved))];
@@ -149,7 +161,9 @@ async function restoreBucket(
       const isSaved = JSON.stringify(index) === JSON.stringify(saved.indexes?.[name]);
       if (!isSaved) await target.configure({ indexes: { [name]: null } });
     }
-    await configureWithProgress(target, replacementBy(saved));
+    // A change that names this setting would cancel or undo a sharding that has begun meanwhile.
+    const unnamed = adapted && { sharded: undefined };
+    await configureWithProgress(target, { ...replacementBy(saved), ...unnamed });
     return { bucket, result: "restored" };
   } catch (error) {
     if (!GrammeError.is(error)) throw error;

@@ -29,12 +29,7 @@ import {
 } from "../../backup/archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "../../backup/archive/restore-tally.ts";
 import { Snapshot } from "../../backup/archive/snapshot.ts";
-import {
-  restoreSettings,
-  type SettingsResult,
-  restoreKinds,
-  withShardingOfGroups,
-} from "./restore-settings.ts";
+import { restoreSettings, type SettingsResult, restoreKinds } from "./restore-settings.ts";
 import { backupWarnings, momentField, SnapshotProgress } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags, SnapshotFlags {
@@ -149,10 +144,7 @@ async function restore(
   const declared = flags.prefix === undefined ? settingsOf(snapshot, client, exact) : [];
   // With a prefix, only a bucket without settings and keys gets its kind.
   if (flags.prefix === undefined) await restoreKinds(client, declared, options);
-  else {
-    const saved = withShardingOfGroups(client, snapshot.buckets);
-    await restoreKinds(client, saved, { dryRun: flags.dryRun });
-  }
+  else await restoreKinds(client, snapshot.buckets, { dryRun: flags.dryRun });
   const unit = flags.dryRun ? "keys compared" : "keys restored";
   const calls = new EveryReplica(client, flags.timeout);
   const onKey = (): void => progress.step(snapshot.rowCount, unit);
@@ -179,8 +171,7 @@ function settingsOf(
 ): readonly CatalogueEntry[] {
   const current = exact ? client.layout().catalogue.entries : [];
   const names = current.map(([name]) => name).filter((name) => name === (bucket ?? name));
-  const entries = [...new Map([...names.map((name): CatalogueEntry => [name, {}]), ...buckets])];
-  return withShardingOfGroups(client, entries);
+  return [...new Map([...names.map((name): CatalogueEntry => [name, {}]), ...buckets])];
 }
 
 function matchesNothing({ keys }: Restored, { bucket, prefix }: RestoreFlags): boolean {

@@ -53,18 +53,19 @@ test("group shard: it says what would stop working, and the handles work afterwa
   const unique = await dev.run(["group", "shard", "main", "--yes"]);
   assert.match(`${unique.code} ${unique.stderr}`, /^2 .*gramme index remove byEmail -b users/s);
   await assert.rejects(carts.configure({ sharded: true }), /index byEmail cannot be unique/);
+  const backup = newDirectory();
+  await dev.json(["backup", backup]);
   await users.configure({ indexes: { byEmail: null } });
   const unconfirmed = await dev.run(["group", "shard", "main"]);
   assert.match(`${unconfirmed.code} ${unconfirmed.stderr}`, /^2 .*ranges over all keys.*--yes/s);
   assert.match((await dev.run(["group", "shard", "main", "--cancel"])).stdout, /is not sharded/);
 
-  const backup = newDirectory();
-  await dev.json(["backup", backup]);
   assert.equal((await dev.json(["group", "shard", "main", "--yes"]))["isSharded"], true);
   const restored = await dev.run(["restore", backup, "--bucket", "users", "--overwrite"]);
-  assert.match(`${restored.code} ${restored.stderr}`, /^0 .*users is sharded, as its group main/s);
+  assert.match(`${restored.code} ${restored.stderr}`, /^0 .*the group of bucket users is sharded/s);
   assert.deepEqual((await dev.json(["group", "shard", "main", "--dry-run"]))["isSharded"], true);
   await using later = await connect(dev.addresses);
+  assert.deepEqual(later.bucket("users").settings()?.indexes, { byEmail: { paths: ["email"] } });
   assert.deepEqual(await later.group("main").bucket("users").get(["ada", 1]), {
     email: "ada@example.com",
   });
@@ -74,6 +75,11 @@ test("group shard: it says what would stop working, and the handles work afterwa
   assert.equal(added.settings()?.sharded, true);
   assert.match((await dev.run(["group", "shard", "main"])).stdout, /is sharded: added, carts/);
   assert.match((await dev.run(["group", "shard", "main", "--cancel"])).stderr, /sharded already/);
+  await dev.json(["bucket", "unset", "added", "sharded"]);
+  await dev.json(["restore", backup, "--overwrite"]);
+  await using last = await connect(dev.addresses);
+  const flags = ["added", "carts", "users"].map((name) => last.bucket(name).settings()?.sharded);
+  assert.deepEqual(flags, [undefined, true, true]);
   assert.equal((await dev.run(["group", "shard", "mian"])).code, 1);
 });
 

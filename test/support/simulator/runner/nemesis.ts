@@ -77,7 +77,7 @@ export interface NemesisOptions {
   readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
   /** Temporary pauses of the layout change in progress. */
   readonly changePauses?: FaultPlan | undefined;
-  /** One of these buckets joins or leaves a group, its group is sharded, or its move is canceled. */
+  /** One of these buckets changes or shards its group, or its move is canceled. */
   readonly moves?: (FaultPlan & { readonly buckets: readonly string[] }) | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
