@@ -131,7 +131,10 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   assert.equal(keys, 1);
   await declareDynamo(rows, "copy");
 
-  const moveOf = t.mock.method(host.layout().catalogue, "moveOf", () => ({ stage: "closed" }));
+  const moveOf = t.mock.method(host.layout().catalogue, "moveOf", () => ({
+    stage: "closed",
+    stageAt: 1,
+  }));
   const responses: string[] = [];
   const backend = copyBackend(rows, async (node, request, timeoutMs) => {
     const response = await rows.copy(node, request, timeoutMs);
