@@ -5,6 +5,7 @@ import { type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import type { Node } from "../../core/node/node.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { DEVICE_FULL_BYTES } from "../../core/storage/disk.ts";
 import type { Engine } from "../../core/storage/engine.ts";
 import type { MemoryBudget } from "./memory-budget.ts";
 import type { Shortage } from "../../core/node/condition.ts";
@@ -13,8 +14,6 @@ import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 
 import type { IdentityStore } from "./host-deps.ts";
 
-/** With less free space than this, the next few writes would fill the disk. */
-const DEVICE_FULL_BYTES = 64 * 1024;
 /** A node's rows include those of its indexes, journals and logs, so a half would be too much. */
 const LARGE_GROUP_SHARE = 1 / 3;
 

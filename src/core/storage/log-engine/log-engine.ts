@@ -16,7 +16,7 @@ import { assert } from "../../base/assert.ts";
 import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { isOrdered, type Key } from "../../model/keys/key.ts";
-import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
+import { type AppendResult, DEVICE_FULL_BYTES, type Disk, UNREADABLE } from "../disk.ts";
 import {
   type DueRow,
   type LeafSlice,
@@ -607,15 +607,25 @@ export class LogEngine implements Engine {
     this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
     const unindexed = this.#nextUnindexed();
     const shouldCompact = this.#isCompactionNext || unindexed === undefined;
-    const target = shouldCompact
-      ? pickCompactionTarget(this.#segments, this.#isLowOnSpace ? Infinity : undefined)
-      : undefined;
+    const target = shouldCompact ? this.#pickTarget() : undefined;
     if (target !== undefined) this.#isLowOnSpace = false;
     this.#isCompactionNext = target === undefined;
     if (target !== undefined && this.#claimSpace(0, target)) {
       return this.#compact(target);
     }
     return unindexed === undefined ? undefined : this.#createSegmentIndexJob(unindexed);
+  }
+
+  /**
+   * A node refuses writes shortly before its disk is full (see `DEVICE_FULL_BYTES`). No append then
+   * fails, so the engine must look at the free space, or it would keep its dead bytes forever.
+   */
+  #pickTarget(): Segment | undefined {
+    const missingBytes = DEVICE_FULL_BYTES - (this.#disk.freeBytes?.() ?? Infinity);
+    const isLow = this.#isLowOnSpace || missingBytes > 0;
+    const target = pickCompactionTarget(this.#segments, isLow ? Infinity : undefined);
+    if (target !== undefined || missingBytes <= 0) return target;
+    return pickActiveTarget(this.#segments, this.#reserve.compactionBudget, missingBytes);
   }
 
   #nextUnindexed(): Segment | undefined {
@@ -658,9 +668,7 @@ export class LogEngine implements Engine {
 
   *#compactWhenFull(segment: Segment): EngineJob {
     this.#reserve.beginMove(movedBytes(segment, this.#segments));
-    let result =
-      segment === this.#segments.lastCreated ? yield* this.#writer.seal(segment) : "done";
-    if (result === "done") result = yield* this.#compact(segment);
+    const result = yield* this.#compact(segment);
     const isGone = result === "done" && !this.#segments.has(segment.number);
     this.#reserve.endMove(isGone ? segment.end : 0);
     if (isGone) this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
@@ -673,6 +681,10 @@ export class LogEngine implements Engine {
   }
 
   *#compact(segment: Segment): EngineJob {
+    if (segment === this.#segments.lastCreated) {
+      const sealed = yield* this.#writer.seal(segment);
+      if (sealed !== "done") return sealed;
+    }
     this.#compacting = segment;
     const result = yield* compactionJob(segment, {
       disk: this.#disk,

@@ -1,6 +1,7 @@
 /** Tests that the files of a log follow its live data, and that a full disk never traps it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DEVICE_FULL_BYTES } from "#src/core/storage/disk.ts";
 import type { LogEngineSizes } from "#src/core/storage/log-engine/options.ts";
 import { RESERVE_FILE } from "#src/core/storage/log-engine/reserve.ts";
 import { SAVED_INDEX_FILE } from "#src/core/storage/log-engine/saved-index.ts";
@@ -105,6 +106,23 @@ for (const keys of [6, 15, 40, 150, 300, 700]) {
     });
   }
 }
+
+test("log engine: it compacts once its node refuses writes, although no append has failed", () => {
+  const scenario = new LogEngineScenario("almost full", "always", {
+    ...SIZES,
+    reserveBytesMin: 256 * KIB,
+  });
+  assert.equal(scenario.open(), undefined);
+  const { disk } = scenario;
+  const freeBytes = (): number => disk.capacityBytes - usedBytes(scenario);
+  Object.assign(disk, { freeBytes });
+  for (let key = 0; key < 40; key++) put(scenario, key, ROW);
+  for (let key = 1; key < 40; key++) put(scenario, key, undefined);
+  disk.capacityBytes = usedBytes(scenario) + DEVICE_FULL_BYTES - 10 * KIB;
+  scenario.drain();
+  assert.ok(freeBytes() >= DEVICE_FULL_BYTES, `only ${freeBytes()} bytes are free`);
+  scenario.checkCurrent();
+});
 
 test("log engine: a burst survives if another process takes the free space after it", () => {
   for (const keys of [1, 200]) {
