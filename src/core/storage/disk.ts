@@ -24,7 +24,7 @@ export interface FileEntry {
   readonly bytes: number;
 }
 
-/** A node refuses writes with less free space than this, because the next few would fill the disk. */
+/** A node refuses writes below this free space, because the next few would fill the disk. */
 export const DEVICE_FULL_BYTES: number = 64 * 1024;
 
 /** The read failed, for example on a bad sector. This is different from the end of the file. */
