@@ -86,7 +86,7 @@ function encodeAll(writer: ByteWriter, message: Message): void {
   for (let i = 0; i < FRAMES; i++) encodeMessage(writer, message);
 }
 
-let sink = 0;
+const sink = { length: 0 };
 
 function decodeAll(writer: ByteWriter): void {
   const frames = new FrameReader(64 * 1024);
@@ -96,7 +96,7 @@ function decodeAll(writer: ByteWriter): void {
 function onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
   const message = decodeMessage(kind, bytes, start, end);
   if (message === undefined) return false;
-  sink += message.kind.length;
+  sink.length += message.kind.length;
   return true;
 }
 

@@ -2,18 +2,12 @@
 #
 #     docker build --file deploy/Dockerfile --tag gramme:local .
 #
-# Both images need a shell, the same C library (glibc or musl), and Node.js 22.18 or later, except
-# 23. The build image also needs npm and tar.
-ARG BUILD_IMAGE=node:24-slim@sha256:d6aa754f16b3197301076f047b5def2f02ea1dbbc2ca920407d46d7ec7f87b20
-ARG RUN_IMAGE=node:24-slim@sha256:d6aa754f16b3197301076f047b5def2f02ea1dbbc2ca920407d46d7ec7f87b20
+# Both images need a shell, the same C library (glibc or musl), and Node.js 26 or later.
+# The build image also needs npm and tar.
+ARG BUILD_IMAGE=node:26.15.1-slim
+ARG RUN_IMAGE=node:26.15.1-slim
 
 FROM ${BUILD_IMAGE} AS build
-# Node.js finds the optional RocksDB package in /opt/node_modules. npm selects its binary for the
-# architecture and the C library of this image.
-WORKDIR /opt
-COPY deploy/rocksdb/package.json deploy/rocksdb/package-lock.json ./
-RUN npm ci --ignore-scripts --no-audit && rm package.json package-lock.json
-
 WORKDIR /source
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts --no-audit
@@ -21,15 +15,16 @@ COPY . .
 RUN mkdir /packed && npm pack --loglevel warn --pack-destination /packed
 
 # `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
-# AWS's credential provider is an optional peer dependency. It is not named in `npm install`, so
-# that it keeps the versions of the lock file.
+# RocksDB and AWS's credential provider are optional peer dependencies. They are not named in
+# `npm install`, so that they keep the versions of the lock file.
 WORKDIR /opt/gramme
 RUN cat /packed/*.tgz \
     | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
     | tar --extract --file - --strip-components 1 --no-same-owner \
   && cp /source/package-lock.json /source/.npmrc . \
-  && aws=@aws-sdk/credential-provider-node \
-  && npm pkg set "dependencies.$aws=$(node --print "require('./package.json').devDependencies['$aws']")" \
+  && for name in @aws-sdk/credential-provider-node @harperfast/rocksdb-js; do \
+    npm pkg set "dependencies.$name=$(node --print "require('./package.json').devDependencies['$name']")" || exit; \
+  done \
   && npm pkg delete devDependencies peerDependencies peerDependenciesMeta \
   && npm install --ignore-scripts --no-audit \
   && rm package-lock.json .npmrc \
@@ -37,7 +32,6 @@ RUN cat /packed/*.tgz \
 
 FROM ${RUN_IMAGE}
 LABEL org.opencontainers.image.title="Gramme" org.opencontainers.image.licenses="MIT"
-COPY --from=build /opt/node_modules /opt/node_modules
 COPY --from=build /opt/gramme /opt/gramme
 COPY deploy/healthcheck.mjs /opt/gramme/
 RUN mkdir -p /usr/local/bin /var/lib/gramme \

@@ -199,7 +199,7 @@ const { output } = await bundle.generate({
   comments: { jsdoc: false },
   // Parsing dominates the import time. Public names and line breaks stay for readable errors.
   minify: {
-    compress: { target: "es2023", sequences: false, keepNames: { function: true, class: true } },
+    compress: { target: "es2025", sequences: false, keepNames: { function: true, class: true } },
     mangle: { keepNames: true },
     codegen: { removeWhitespace: false, asciiOnly: true },
   },

@@ -55,7 +55,7 @@ function tidy(): Finding[] {
     ...sources.flatMap((source) => SOURCE_RULES.flatMap((rule) => rule(source))),
     ...findLargeFolders(paths),
     ...findDuplicateTypeNames(sources),
-    ...[".", "site", "deploy/rocksdb"].flatMap(checkPackage),
+    ...[".", "site"].flatMap(checkPackage),
     ...paths
       .filter((path) => path.endsWith(".md"))
       .flatMap((path) => findDeadLinks(path, readFileSync(path, "utf8"), readPage)),

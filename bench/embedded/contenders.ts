@@ -1,5 +1,6 @@
 /** The stores of the embedded benchmark. Each one is used as its own documentation recommends. */
 import { join, resolve } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { pathToFileURL } from "node:url";
 import type * as Gramme from "gramme";
 import { batched } from "../batched.ts";
@@ -79,23 +80,8 @@ async function openGramme({ dir, isSynced, checkout }: StoreOptions): Promise<Em
   };
 }
 
-/** The part of `node:sqlite` that is used here. The types of Node.js 20 lack that module. */
-interface Sqlite {
-  readonly DatabaseSync: new (path: string) => {
-    exec(sql: string): void;
-    prepare(sql: string): {
-      get(...values: unknown[]): { value: string } | undefined;
-      run(...values: unknown[]): void;
-      iterate(...values: unknown[]): Iterable<{ value: string }>;
-    };
-    close(): void;
-  };
-}
-
 function openSqlite({ dir, isSynced }: StoreOptions): EmbeddedStore {
-  const sqlite = process.getBuiltinModule("node:sqlite") as Sqlite | undefined;
-  if (sqlite === undefined) throw new Error("node:sqlite is missing: use Node.js 22.13 or later");
-  const db = new sqlite.DatabaseSync(join(dir, "data.db"));
+  const db = new DatabaseSync(join(dir, "data.db"));
   // Like Gramme, SQLite then locks its files once, and keeps all data in memory.
   db.exec(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = -${SQLITE_CACHE_KIB}`);
   db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = ${isSynced ? "FULL" : "OFF"}`);
@@ -115,9 +101,10 @@ function openSqlite({ dir, isSynced }: StoreOptions): EmbeddedStore {
   const [begin, commit] = [db.prepare("BEGIN IMMEDIATE"), db.prepare("COMMIT")];
   const get = (table: Table, key: string): Item | undefined => {
     const row = table === "expiring" ? expiring.get.get(key, Date.now()) : plain.get.get(key);
-    return row && (JSON.parse(row.value) as Item);
+    return row && (JSON.parse(row["value"] as string) as Item);
   };
-  const put = (key: string, item: Item): void => plain.put.run(key, JSON.stringify(item), null);
+  const put = (key: string, item: Item): void =>
+    void plain.put.run(key, JSON.stringify(item), null);
   const load = (table: Table, entries: readonly Entry[]): void => {
     const expiry = table === "expiring" ? Date.now() + TTL_MS : null;
     begin.run();
@@ -136,10 +123,10 @@ function openSqlite({ dir, isSynced }: StoreOptions): EmbeddedStore {
     },
     load,
     scan(visit) {
-      for (const { value } of scan.iterate()) visit(JSON.parse(value) as Item);
+      for (const { value } of scan.iterate()) visit(JSON.parse(value as string) as Item);
     },
     query(group, visit) {
-      for (const { value } of query.iterate(group)) visit(JSON.parse(value) as Item);
+      for (const { value } of query.iterate(group)) visit(JSON.parse(value as string) as Item);
     },
     close: () => db.close(),
   };

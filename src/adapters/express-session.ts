@@ -181,7 +181,9 @@ class Sessions {
   }
 
   destroy(id: string): Promise<void> {
-    return this.#inOrder(id, async () => void (await this.#bucket.delete(id)));
+    return this.#inOrder(id, async () => {
+      await this.#bucket.delete(id);
+    });
   }
 
   async all(): Promise<Record<string, StoredSession>> {

@@ -68,7 +68,9 @@ export function grammeDriver(
     getItemRaw: async (key) => (await getPlainValue(bucket, key)) ?? null,
     setItem: set,
     setItemRaw: set,
-    removeItem: async (key) => void (await bucket.delete(key)),
+    removeItem: async (key) => {
+      await bucket.delete(key);
+    },
     getMeta: async (key) => {
       const ttlMs = await bucket.ttl(key);
       if (ttlMs === undefined) return null;
@@ -78,7 +80,9 @@ export function grammeDriver(
       const keys = await bucket.keys({ prefix }).toArray();
       return keys.filter((key) => typeof key === "string");
     },
-    clear: async (prefix) => void (await bucket.clear(prefix ? { prefix } : { all: true })),
+    clear: async (prefix) => {
+      await bucket.clear(prefix ? { prefix } : { all: true });
+    },
   };
 }
 

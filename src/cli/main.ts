@@ -17,7 +17,7 @@ import {
 } from "./shared/ignored-input.ts";
 
 // Disk reads run in the thread pool, whose four threads would limit a node on a slow disk. This
-// takes effect unless the pool has already started, as it has in Node.js 20.
+// takes effect unless the pool has already started.
 process.env["UV_THREADPOOL_SIZE"] ??= "16";
 
 async function main(args: readonly string[]): Promise<void> {

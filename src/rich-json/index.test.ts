@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { decodeWith, encodeWith, text } from "../client/request/codec.ts";
 import { json } from "../client/request/json-codec.ts";
@@ -28,9 +28,9 @@ test("richJson: keeps the types that JSON lacks, at any depth", () => {
   }
 });
 
-test("richJson: reads back every value that it accepts", () => {
+test("richJson: reads back every value that it accepts", async () => {
   const types = { withBigInt: true, withDate: true, withMap: true, withSet: true };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.anything({ ...types, withTypedArray: true }), (value) => {
       let stored: Uint8Array;
       try {

@@ -6,11 +6,11 @@ export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
   readonly packageName: string;
 
-  constructor(packageName: string, cause: unknown, remedy?: string) {
+  constructor(packageName: string, cause: unknown) {
     const install =
       `run npm install ${packageName}@<version> with the version listed under ` +
       "peerDependencies in package.json";
-    super(`could not load the "${packageName}" package: ${remedy ?? install}`, { cause });
+    super(`could not load the "${packageName}" package: ${install}`, { cause });
     this.packageName = packageName;
   }
 }

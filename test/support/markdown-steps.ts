@@ -80,11 +80,9 @@ function parseProgram(source: string, language: string, stem: string): readonly 
   const name = /^\/\/ ([\w-]+\.[jt]s)\n/.exec(source)?.[1];
   if (name !== undefined) return [{ kind: "file", name, source }];
   const output = source.match(/(?<=^console\.log\(.*\); \/\/ ).*/gm) ?? [];
-  const compile = `npx tsc --ignoreConfig --target es2023 --types node ${stem}.ts`;
   return [
     { kind: "file", name: `${stem}.${language}`, source },
-    ...(language === "ts" ? [commandStep(compile, "", false)] : []),
-    commandStep(`node ${stem}.js`, output.join("\n"), false),
+    commandStep(`node ${stem}.${language}`, output.join("\n"), false),
   ];
 }
 

@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
 
 /** Can be passed as the options of a test that needs the program. */
 export interface Program {
@@ -51,18 +50,6 @@ export function applicationPython(): Program {
     "install test/support/applications/requirements.txt in a virtual environment, and set " +
     "APPLICATION_PYTHON to its interpreter";
   return firstOf([process.env["APPLICATION_PYTHON"] ?? "python3"], ["-c", program], remedy);
-}
-
-/**
- * Can be passed as the options of a test that uses this engine. `npm ci` installs the packages of
- * all engines except RocksDB, which does not support Node.js 20.
- */
-export function enginePackage(engine: string): Pick<Program, "skip"> {
-  if (engine !== "rocksdb") return { skip: false };
-  const [major, minor] = process.versions.node.split(".").map(Number) as [number, number];
-  const isSupported = major >= 24 || (major === 22 && minor >= 18);
-  if (isSupported && existsSync("node_modules/@harperfast/rocksdb-js")) return { skip: false };
-  return missing("requires RocksDB: use Node.js 24, and run npm run install:rocksdb");
 }
 
 function firstOf(paths: readonly string[], args: readonly string[], remedy: string): Program {

@@ -2,28 +2,13 @@
  * A consumer that mirrors the bucket `mirrored` into SQLite, in a process that a test can kill. It
  * stores each batch together with its cursor, and exits if it meets a gap.
  */
-import { createRequire } from "node:module";
+import { DatabaseSync } from "node:sqlite";
 import { fileURLToPath } from "node:url";
 import { connect, text } from "gramme/client";
 
-interface Statement {
-  run(...values: string[]): void;
-  all(): Record<string, string>[];
-}
-
-interface Database {
-  exec(sql: string): void;
-  prepare(sql: string): Statement;
-  close(): void;
-}
-
 export const MIRROR_PROGRAM: string = fileURLToPath(import.meta.url);
-export const HAS_SQLITE: boolean = Number.parseInt(process.versions.node) >= 24;
 
-export function openMirror(path: string): Database {
-  const { DatabaseSync } = createRequire(import.meta.url)("node:sqlite") as {
-    DatabaseSync: new (path: string) => Database;
-  };
+export function openMirror(path: string): DatabaseSync {
   const db = new DatabaseSync(path);
   db.exec(`PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
     CREATE TABLE IF NOT EXISTS rows (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID;
@@ -37,7 +22,7 @@ async function main([path, ...addresses]: readonly string[]): Promise<void> {
   const put = db.prepare("REPLACE INTO rows VALUES (?, ?)");
   const remove = db.prepare("DELETE FROM rows WHERE key = ?");
   const save = db.prepare("REPLACE INTO progress VALUES (1, ?)");
-  const cursor = db.prepare("SELECT cursor FROM progress").all()[0]?.["cursor"];
+  const cursor = db.prepare("SELECT cursor FROM progress").get()?.["cursor"] as string | undefined;
   const store = await connect(addresses, { connectTimeoutMs: 60_000 });
   const feed = store
     .bucket("mirrored", text, { conflicts: "newest" })

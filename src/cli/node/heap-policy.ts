@@ -9,7 +9,7 @@ import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 
 const MIB = 1024 * 1024;
-/** The maximum on Node.js 20, and a quarter of that on Node.js 24. Less costs CPU time. */
+/** A smaller young generation costs CPU time. */
 const YOUNG_BYTES_MAX = 32 * MIB;
 /** The old generation may grow by this share of the budget until its next collection. */
 const GARBAGE_SHARE = 1 / 32;

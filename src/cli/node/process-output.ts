@@ -18,7 +18,10 @@ export function startNodeLog(id: string, settings?: Pick<NodeLog, "level" | "slo
   const { stderr } = process;
   let dropped = 0;
   const write = (entry: NodeLogEntry): void => {
-    if (stderr.writableLength >= BUFFERED_BYTES_MAX) return void dropped++;
+    if (stderr.writableLength >= BUFFERED_BYTES_MAX) {
+      dropped++;
+      return;
+    }
     stderr.write(`${JSON.stringify({ ...entry, droppedBefore: dropped || undefined })}\n`);
     dropped = 0;
   };

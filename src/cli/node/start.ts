@@ -87,7 +87,7 @@ async function closeParentChannel(): Promise<void> {
   if (!process.connected) return;
   // In a child process, `process.disconnect` would exit at once, with code 0.
   const { default: cluster } = await import("node:cluster");
-  (cluster.worker ?? process).disconnect();
+  (cluster.worker ?? process).disconnect!();
 }
 
 /** The supervisor logs under the node's name, like process 0. */

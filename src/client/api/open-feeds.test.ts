@@ -26,7 +26,9 @@ test("feeds: beyond the memory limit, the token that holds the most loses its la
 test("feeds: watches have a limit of their own, which one token cannot use up for others", () => {
   const feeds = new OpenFeeds();
   let endedCount = 0;
-  const end = (): Promise<void> => Promise.resolve(void endedCount++);
+  const end = async (): Promise<void> => {
+    endedCount++;
+  };
   const watch = (token: string): void => feeds.add({ prefix: "", isWatch: true, end }, token);
   for (let count = 0; count < 65_536; count++) watch("a");
   assert.throws(() => watch("a"), /65536 watches are open/);

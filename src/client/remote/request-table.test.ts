@@ -125,7 +125,11 @@ test("request table: the process keeps running exactly while a request is open",
 
 test("request table: a later tick neither postpones a deadline nor starts another tick", () => {
   let ticks = 0;
-  const tick = Object.assign(new Tick(), { schedule: () => void ticks++ });
+  const tick = Object.assign(new Tick(), {
+    schedule: () => {
+      ticks++;
+    },
+  });
   const table = new RequestTable(DEFAULT_REMOTE_OPTIONS, tick);
   const pending = table.add(PUT, ignore, undefined, 0);
   table.onTickEnd();

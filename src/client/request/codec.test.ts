@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Codec } from "./codec.ts";
 import { bytes, decodeWith, encodeWith, text } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
@@ -22,8 +22,8 @@ test("bytes: a Buffer is encoded as a plain Uint8Array", () => {
   assert.equal(encoded.constructor, Uint8Array);
 });
 
-test("text: round-trips any well-formed string", () => {
-  fc.assert(
+test("text: round-trips any well-formed string", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: "grapheme" }), (value) => {
       assert.equal(decodeWith(text, encodeWith(text, value, KEY), KEY), value);
     }),

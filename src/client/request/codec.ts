@@ -176,7 +176,7 @@ export function decodeWith<V>(codec: Codec<V, never>, stored: Uint8Array, key: s
  */
 export function counterTotalOf(entry: { readonly value?: unknown }): number | undefined {
   try {
-    void entry.value;
+    Reflect.get(entry, "value");
     return undefined;
   } catch (error) {
     return REJECTED_NUMBERS.get(error as object);

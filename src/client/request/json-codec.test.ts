@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { decodeWith, encodeWith, text, withReadBack } from "./codec.ts";
@@ -33,9 +33,9 @@ const USER: StandardSchema<{ name: string; age?: number }, User> = {
   },
 };
 
-test("json: round-trips any JSON value", () => {
+test("json: round-trips any JSON value", async () => {
   const codec = json();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       const expected = JSON.parse(JSON.stringify(value)) as unknown;
       assert.deepEqual(decodeWith(codec, encodeWith(codec, value, KEY), KEY), expected);

@@ -35,8 +35,7 @@ export async function runCallback<Result>(
     return await current.run(running, callback);
   } finally {
     running.hasEnded = true;
-    // Before Node.js 24, the tracking slows down every promise of the process.
-    if (--tracking.runningCount === 0) current.disable();
+    tracking.runningCount--;
   }
 }
 

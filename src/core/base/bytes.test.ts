@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ByteReader, bytesEqual, ByteWriter } from "./bytes.ts";
 import { Random } from "./random.ts";
 import { scaled } from "./sweep-size.fixture.ts";
@@ -34,8 +34,8 @@ test("varint: matches bigint arithmetic and round-trips around every power of tw
   }
 });
 
-test("varint: round-trips any non-negative safe integer", () => {
-  fc.assert(
+test("varint: round-trips any non-negative safe integer", async () => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const reader = new ByteReader(varint(value));
       assert.equal(reader.varint(), value);

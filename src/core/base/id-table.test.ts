@@ -1,7 +1,7 @@
 /** Tests `IdTable`, including a comparison with `Map`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { IdTable } from "./id-table.ts";
 
 test("id table: issues ascending ids from 1", () => {
@@ -61,9 +61,9 @@ test("id table: throws when an occupied cell is set", () => {
   assert.throws(() => table.set(id, {}), /is taken/);
 });
 
-test("id table: behaves like a Map", () => {
+test("id table: behaves like a Map", async () => {
   const anyStep = fc.oneof(fc.constant("add" as const), fc.nat());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 2_000 }), (steps) => {
       const table = new IdTable<{ number: number }>();
       const map = new Map<number, { number: number }>();

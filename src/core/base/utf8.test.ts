@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   binaryToBytes,
   bytesToBinary,
@@ -46,8 +46,8 @@ const anyBytes = fc.oneof(
     .map((bytes) => Uint8Array.from(bytes)),
 );
 
-test("utf8: encodes any text like TextEncoder", () => {
-  fc.assert(
+test("utf8: encodes any text like TextEncoder", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       assert.deepEqual(utf8Encode(text), encoder.encode(text));
     }),
@@ -55,8 +55,8 @@ test("utf8: encodes any text like TextEncoder", () => {
   );
 });
 
-test("utf8: decodes or rejects any bytes like TextDecoder", () => {
-  fc.assert(
+test("utf8: decodes or rejects any bytes like TextDecoder", async () => {
+  await fc.assert(
     fc.property(anyBytes, fc.nat(3), (bytes, margin) => {
       const framed = new Uint8Array(bytes.length + 2 * margin).fill(0xbf);
       framed.set(bytes, margin);
@@ -79,8 +79,8 @@ test("utf8: matches TextDecoder for every first and second byte, with and withou
   }
 });
 
-test("utf8: round-trips text through a binary string", () => {
-  fc.assert(
+test("utf8: round-trips text through a binary string", async () => {
+  await fc.assert(
     fc.property(anyText, (text) => {
       const binary = toBinary(text);
       assert.equal(binary, Buffer.from(encoder.encode(text)).toString("latin1"));

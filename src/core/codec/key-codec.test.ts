@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Key } from "../model/keys/key.ts";
 import { checkKey, keyOf } from "../model/keys/key.ts";
@@ -24,7 +24,7 @@ function byDefinition(text: string): Key | undefined {
   return checkKey(bucket, userKey) === undefined ? keyOf(bucket, userKey) : undefined;
 }
 
-test("key codec: readKey accepts exactly the keys that checkKey accepts", () => {
+test("key codec: readKey accepts exactly the keys that checkKey accepts", async () => {
   const byte = fc.oneof(
     fc.constantFrom("/", "a", "Z", "0", ".", "_", "-"),
     fc.nat({ max: 255 }).map((code) => String.fromCharCode(code)),
@@ -35,7 +35,7 @@ test("key codec: readKey accepts exactly the keys that checkKey accepts", () => 
       .tuple(fc.integer({ min: 0, max: 66 }), fc.constantFrom(0, 1, 2, 4095, 4096, 4097))
       .map(([bucket, userKey]) => `${"b".repeat(bucket)}/${"\xff".repeat(userKey)}`),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(text, (each) => assert.equal(readBack(each), byDefinition(each))),
     { numRuns: scaled(3_000) },
   );

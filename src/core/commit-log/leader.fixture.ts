@@ -130,7 +130,9 @@ export class ScriptedLeader {
       isVolatile: false,
       onHeld: () => {},
       isBackedUp: () => false,
-      pending: new PendingRows((key, added) => void (added ?? this.events.push(`undone ${key}`))),
+      pending: new PendingRows((key, added) => {
+        if (added === undefined) this.events.push(`undone ${key}`);
+      }),
       random: { integer: () => 0 } as unknown as LogEnv["random"],
       gcEpoch: () => this.gcEpoch,
       wallMs: () => this.wallMs,

@@ -135,7 +135,9 @@ test("rule L2: a write that the disk refuses changes nothing, and is never repor
   const disk = new Disk();
   const store = disk.open();
   let reports = 0;
-  const report = (): void => void reports++;
+  const report = (): void => {
+    reports++;
+  };
   disk.space = "none";
   assert.ok(!store.promise(PARTITION, ballot(1), report));
   assert.ok(!store.accept(PARTITION, tailOf(2, 5), true, report));

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { balancedPlacement } from "../model/ring/placement/balanced-placement.ts";
 import {
@@ -56,10 +56,10 @@ function stepped(layout: Layout, step: number, members: readonly string[]): Layo
   return isDone && !isVoter ? completeChange(layout) : layout;
 }
 
-test("layout codec: every layout in a random sequence of changes round-trips", () => {
+test("layout codec: every layout in a random sequence of changes round-trips", async () => {
   const members = fc.uniqueArray(fc.constantFrom(...NAMES), { minLength: 1 });
   const steps = fc.array(fc.tuple(fc.nat(4), members), { maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(members, steps, (first, then) => {
       let layout = planned(first);
       for (const [step, next] of then) {

@@ -73,7 +73,9 @@ class Fixture {
       completions: this.completions,
       onRejected: () => this.rejections++,
       onOwnWrite: () => void this.calls.push("own write"),
-      onDamaged: () => void this.damageReports++,
+      onDamaged: () => {
+        this.damageReports++;
+      },
       onRowLost: () => void this.calls.push("row lost"),
       journals: {
         ...NO_JOURNALS,
@@ -511,7 +513,11 @@ test("replica: a direct waiter is called only for a durable write", () => {
   for (const result of ["durable", "full"] as const) {
     const fixture = new Fixture();
     let calls = 0;
-    fixture.replica.apply(ROW_ID, peerDelta(1), { onDurable: () => void calls++ });
+    fixture.replica.apply(ROW_ID, peerDelta(1), {
+      onDurable: () => {
+        calls++;
+      },
+    });
     fixture.completions.deliver(0, fixture.tokens[0]!, result);
     assert.deepEqual([calls, fixture.acks], [result === "durable" ? 1 : 0, []]);
   }

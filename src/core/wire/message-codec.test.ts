@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { LAYOUT_REQUEST, layoutResponse } from "../cluster/rebalance/messages.ts";
 import { createEntry } from "../model/causality/context.ts";
@@ -222,8 +222,8 @@ function bodyOf(message: Message): Uint8Array {
 const KEY = keyOf("b", "k");
 
 for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
-  test(`message codec: round-trips ${kind}`, () => {
-    fc.assert(
+  test(`message codec: round-trips ${kind}`, async () => {
+    await fc.assert(
       fc.property(fc.array(arbitrary, { maxLength: 3 }), fc.nat({ max: 500 }), (sent, cutAt) => {
         assert.deepEqual(overTheWire(sent, cutAt), sent);
       }),
@@ -248,8 +248,8 @@ for (const kind of [
   "layoutRequest",
   "layoutResponse",
 ] as const) {
-  test(`message codec: rejects a truncated or extended ${kind}`, () => {
-    fc.assert(
+  test(`message codec: rejects a truncated or extended ${kind}`, async () => {
+    await fc.assert(
       fc.property(BY_KIND[kind]!, fc.nat(), (message, cut) => {
         const body = bodyOf(message);
         const longer = Uint8Array.from([...body, cut & 0xff]);
@@ -263,8 +263,8 @@ for (const kind of [
   });
 }
 
-test("message codec: a decoded layout has the same fingerprint and owners", () => {
-  fc.assert(
+test("message codec: a decoded layout has the same fingerprint and owners", async () => {
+  await fc.assert(
     fc.property(layout, (sent) => {
       const received = roundTrip(layoutResponse(sent));
       assert.ok(received.kind === "layout-response");

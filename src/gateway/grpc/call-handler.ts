@@ -143,7 +143,9 @@ export class GrpcCallHandler {
     });
     this.#http2.on("session", (session) => this.#onSession(session));
     this.#http2.on("sessionError", () => {});
-    this.#http2.on("stream", (stream, headers) => this.#onStream(stream, headers));
+    this.#http2.on("stream", (stream, headers) =>
+      this.#onStream(stream as ServerHttp2Stream, headers),
+    );
     this.#http = createHttp((request, response) => this.#onRequest(request, response));
     this.#http.setTimeout(IDLE_MS);
     deps.connections.paceParser(this.#http);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { isJson, rawFields, RawJson, stringify, VALUE_DEPTH_MAX } from "./json-text.ts";
 import { scaled } from "../../core/base/sweep-size.fixture.ts";
 
@@ -13,14 +13,14 @@ function parses(text: string): boolean {
   }
 }
 
-test("json text: the check agrees with JSON.parse on valid and on damaged documents", () => {
+test("json text: the check agrees with JSON.parse on valid and on damaged documents", async () => {
   const insertion = fc.constantFrom("", ...' \n\0\u00a0"\\,:[]{}0-.eu'.split(""));
   const agrees = fc.property(fc.json(), fc.nat(), fc.nat(2), insertion, (json, n, cut, added) => {
     const at = n % (json.length + 1);
     const text = json.slice(0, at) + added + json.slice(at + cut);
     return isJson(json) && isJson(text) === parses(text);
   });
-  fc.assert(agrees, { numRuns: scaled(3_000), seed: 1 });
+  await fc.assert(agrees, { numRuns: scaled(3_000), seed: 1 });
 });
 
 test("json text: a value that is nested too deeply does not count as JSON", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { HttpError } from "./http-error.ts";
 import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
@@ -17,7 +17,7 @@ test("router: decodes path parameters as bytes and query parameters by type", ()
   assert.deepEqual(query, { r: 2, pr: "all", session: true });
 });
 
-test("router: any input either matches a route or throws an HttpError", () => {
+test("router: any input either matches a route or throws an HttpError", async () => {
   const methods = fc.constantFrom("GET", "PUT", "HEAD", "OPTIONS", "");
   const chunk = fc.oneof(
     fc.constantFrom("/", "?", "&", "=", "%", "%2", "%2f", "v1", "kv", "r", "constructor", "{key}"),
@@ -25,7 +25,7 @@ test("router: any input either matches a route or throws an HttpError", () => {
   );
   const urls = fc.array(chunk, { maxLength: 12 }).map((chunks) => chunks.join(""));
   const prefixes = fc.constantFrom("", "/v1/kv/b/", "/v1/kv/b/k?");
-  fc.assert(
+  await fc.assert(
     fc.property(methods, prefixes, urls, (method, prefix, url) => {
       try {
         router.find(method, `${prefix}${url}`);

@@ -64,6 +64,10 @@ export class Credentials {
   get current(): LoadedCredentials {
     return this.#files.get();
   }
+
+  reloadIfChanged(): void {
+    this.#files.get();
+  }
 }
 
 function loadCredentials(files: TlsFiles): LoadedCredentials {

@@ -54,7 +54,7 @@ export class TlsSecurity implements TransportSecurity {
   }
 
   checkFiles(): void {
-    void this.#credentials.current;
+    this.#credentials.reloadIfChanged();
   }
 
   dial(to: DialTarget): Socket {

@@ -68,7 +68,10 @@ export class DiskReads {
 
   onFinished(): void {
     const start = this.#queue[this.#next];
-    if (start === undefined) return void this.#freeCount++;
+    if (start === undefined) {
+      this.#freeCount++;
+      return;
+    }
     if (2 * ++this.#next >= this.#queue.length) {
       this.#queue = this.#queue.slice(this.#next);
       this.#next = 0;

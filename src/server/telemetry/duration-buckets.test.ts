@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { BOUNDS_MS, DurationBuckets, bucketIndex } from "./duration-buckets.ts";
 
 test("duration buckets: there are two bounds per doubling, from 1/16 ms to 65,536 ms", () => {
@@ -11,7 +11,7 @@ test("duration buckets: there are two bounds per doubling, from 1/16 ms to 65,53
   assert.deepEqual(BOUNDS_MS.slice(-2), [49_152, 65_536]);
 });
 
-test("duration buckets: a duration is counted at the first bound that is not below it", () => {
+test("duration buckets: a duration is counted at the first bound that is not below it", async () => {
   const expected = (ms: number): number => {
     const index = BOUNDS_MS.findIndex((bound) => ms <= bound);
     return index < 0 ? BOUNDS_MS.length : index;
@@ -21,7 +21,7 @@ test("duration buckets: a duration is counted at the first bound that is not bel
       assert.equal(bucketIndex(ms), expected(ms));
     }
   }
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.double({ min: 0, max: 1e6, noNaN: true }),
       (ms) => bucketIndex(ms) === expected(ms),

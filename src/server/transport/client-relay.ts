@@ -84,7 +84,7 @@ export class ClientRelay implements FrameHandler {
       // The member's handshake waits until now, so that it cannot share a chunk with the response.
       this.#state = "relaying";
       clearTimeout(this.#timer);
-      this.#member.on("data", (data) => this.#onMemberData(data));
+      this.#member.on("data", (data: Buffer) => this.#onMemberData(data));
     }
     if (!this.#member.write(chunk)) this.#client.pause();
     this.#updateAccount();

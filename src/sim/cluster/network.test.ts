@@ -26,7 +26,9 @@ class NetworkHarness {
       nodes: nodeNames(3),
       options: { ...RELIABLE_NETWORK, ...options },
       onFault: (kind) => void this.faults.push(kind),
-      onChange: () => void this.rebalance++,
+      onChange: () => {
+        this.rebalance++;
+      },
     });
   }
 

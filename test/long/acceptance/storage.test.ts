@@ -11,7 +11,6 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { open, text, type OpenOptions, type Store } from "gramme";
 import { until } from "../../support/clusters/local-cluster.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { recordSettings } from "../../support/usage.ts";
 
 const KEYS = 200;
@@ -69,28 +68,24 @@ const ENGINES: readonly (readonly [string, (dir: string) => OpenOptions])[] = [
 ];
 
 for (const [engine, optionsIn] of ENGINES) {
-  test(
-    `storage ${engine}: concurrent writes, reads and compaction match a reference map`,
-    enginePackage(engine),
-    async (t) => {
-      const dir = directory(t);
-      const expected = new Map<string, string>();
-      const store = await open(optionsIn(dir));
-      for (let round = 0; round < 1 || (engine === "log" && !isCompacted(dir)); round++) {
-        assert.ok(round < ROUNDS_MAX, "no segment was ever compacted");
-        await work(store, expected);
-        await check(store, expected);
-        // Compaction yields to requests. The pause lets it start, and it continues into the next
-        // round.
-        if (engine === "log") await new Promise((rested) => setTimeout(rested, REST_MS));
-      }
-      await store.close();
-      if (engine === "memory") return;
-      const again = await open(optionsIn(dir));
-      await check(again, expected);
-      await again.close();
-    },
-  );
+  test(`storage ${engine}: concurrent writes, reads and compaction match a reference map`, async (t) => {
+    const dir = directory(t);
+    const expected = new Map<string, string>();
+    const store = await open(optionsIn(dir));
+    for (let round = 0; round < 1 || (engine === "log" && !isCompacted(dir)); round++) {
+      assert.ok(round < ROUNDS_MAX, "no segment was ever compacted");
+      await work(store, expected);
+      await check(store, expected);
+      // Compaction yields to requests. The pause lets it start, and it continues into the next
+      // round.
+      if (engine === "log") await new Promise((rested) => setTimeout(rested, REST_MS));
+    }
+    await store.close();
+    if (engine === "memory") return;
+    const again = await open(optionsIn(dir));
+    await check(again, expected);
+    await again.close();
+  });
 }
 
 /** Counts this process's syncs: explicit calls, and writes to files opened with O_DSYNC. */

@@ -8,7 +8,6 @@ import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { type NodeEvent, open, type OpenOptions } from "gramme";
 import { freeBasePort } from "../../support/ports.ts";
-import { enginePackage } from "../../support/programs.ts";
 
 const root = mkdtempSync(join(tmpdir(), "gramme-exit-"));
 after(() => rmSync(root, { recursive: true, force: true }));
@@ -59,13 +58,13 @@ test("exit: a client keeps its process alive only for calls, feeds and close", a
 });
 
 for (const engine of ["log", "lmdb", "rocksdb"] as const) {
-  test(`exit: a store on ${engine} shuts down cleanly`, enginePackage(engine), async () => {
+  test(`exit: a store on ${engine} shuts down cleanly`, async () => {
     const options = { dataDir: join(root, engine), engine };
     const listener = `process.once("beforeExit", () => setTimeout(() => db.put("exit", 1), 50));`;
     assert.equal(await run(options, EVERY_KIND_OF_CALL + listener), "stored");
 
     const events: NodeEvent[] = [];
-    await using db = await open({ ...options, onEvent: (event) => events.push(event) });
+    await using db = await open({ ...options, onEvent: (event: NodeEvent) => events.push(event) });
     const opened = events.find((event) => event.kind === "storage-opened");
     assert.deepEqual([opened?.reason, opened?.findings], ["clean", ""]);
     assert.deepEqual([await db.get("last"), await db.get("exit")], ["not awaited", 1]);

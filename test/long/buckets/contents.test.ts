@@ -10,7 +10,6 @@ import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts
 import { connect, open, text } from "#src/index.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-contents-"));
@@ -34,35 +33,31 @@ async function fill(name: string): Promise<void> {
 }
 
 for (const engine of ["log", "lmdb", "rocksdb"] as const) {
-  test(
-    `contents: ${engine} lists, counts and drops one bucket after a restart`,
-    enginePackage(engine),
-    async () => {
-      // The first write to RocksDB preallocates a log, whose size follows the memory budget.
-      const limits = { maxMemory: 128 * 2 ** 20, request: { timeoutMs: 60_000 } };
-      const options = { dataDir: join(dir, engine), engine, ...limits };
-      const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
-      {
-        await using store = await open(options);
-        for (const name of ["a", "ab"]) {
-          await Promise.all(keys.map((key) => store.bucket(name).put(key, 1)));
-        }
-      }
+  test(`contents: ${engine} lists, counts and drops one bucket after a restart`, async () => {
+    // The first write to RocksDB preallocates a log, whose size follows the memory budget.
+    const limits = { maxMemory: 128 * 2 ** 20, request: { timeoutMs: 60_000 } };
+    const options = { dataDir: join(dir, engine), engine, ...limits };
+    const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
+    {
       await using store = await open(options);
-      const bucket = store.bucket("a");
-      const listed: unknown[] = [];
-      for (let scan = bucket.keys({ limit: 7 }); scan.cursor;) {
-        listed.push(...(await scan.toArray()));
-        if (scan.cursor) scan = bucket.keys({ limit: 7, cursor: scan.cursor });
+      for (const name of ["a", "ab"]) {
+        await Promise.all(keys.map((key) => store.bucket(name).put(key, 1)));
       }
-      assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
-      assert.equal(await bucket.count({ prefix: "k1" }), 3);
-      assert.equal(await bucket.count({ prefix: ["k1"] }), 10);
-      assert.equal(await bucket.drop(), 30);
-      assert.deepEqual([await bucket.count(), await store.bucket("ab").count()], [0, 30]);
-      await assert.rejects(bucket.drop({ prefix: "k" } as never), { code: "INVALID_ARGUMENT" });
-    },
-  );
+    }
+    await using store = await open(options);
+    const bucket = store.bucket("a");
+    const listed: unknown[] = [];
+    for (let scan = bucket.keys({ limit: 7 }); scan.cursor;) {
+      listed.push(...(await scan.toArray()));
+      if (scan.cursor) scan = bucket.keys({ limit: 7, cursor: scan.cursor });
+    }
+    assert.deepEqual(listed.map(String).sort(), keys.map(String).sort());
+    assert.equal(await bucket.count({ prefix: "k1" }), 3);
+    assert.equal(await bucket.count({ prefix: ["k1"] }), 10);
+    assert.equal(await bucket.drop(), 30);
+    assert.deepEqual([await bucket.count(), await store.bucket("ab").count()], [0, 30]);
+    await assert.rejects(bucket.drop({ prefix: "k" } as never), { code: "INVALID_ARGUMENT" });
+  });
 }
 
 test("contents: the CLI counts a bucket, and drops its keys and settings once confirmed", async () => {

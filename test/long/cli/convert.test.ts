@@ -1,4 +1,4 @@
-/** Runs `gramme convert` on the directories of real nodes. The RocksDB tests need Node.js 22. */
+/** Runs `gramme convert` on the directories of real nodes. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";

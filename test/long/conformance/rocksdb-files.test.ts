@@ -11,10 +11,8 @@ import { DAMAGED, type Engine } from "#src/core/storage/engine.ts";
 import { type OpenedEngine, openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/resolved-storage.ts";
 import { corruptText, noise } from "../../support/faults/corrupt-files.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { rocksDb } from "./libraries.ts";
 
-const options = enginePackage("rocksdb");
 const ROCKSDB = { engine: "rocksdb", reserveBytes: 65_536 } as const;
 const VALUES = Array.from({ length: 1_000 }, (_, index) => noise(`${index}`, 500));
 const WRITES = VALUES.map((value, index) => {
@@ -53,35 +51,31 @@ async function filledDirectory(): Promise<string> {
   return dir;
 }
 
-test(
-  "rocksdb: the rows of a corrupt block are damaged, and the scrub finds them",
-  options,
-  async () => {
-    const dir = await filledDirectory();
-    corruptText(dir, VALUES[500]!);
-    const damaged: string[] = [];
-    const read = (engine: Engine): void => {
-      for (const { key, row } of WRITES) {
-        const found = engine.get(1, key);
-        if (found === DAMAGED) damaged.push(key);
-        else assert.deepEqual(found, row, key);
-      }
-    };
-    assert.deepEqual(await boot(dir, read), []);
-    assert.ok(damaged.includes(WRITES[500]!.key) && damaged.length < 100, damaged.join());
+test("rocksdb: the rows of a corrupt block are damaged, and the scrub finds them", async () => {
+  const dir = await filledDirectory();
+  corruptText(dir, VALUES[500]!);
+  const damaged: string[] = [];
+  const read = (engine: Engine): void => {
+    for (const { key, row } of WRITES) {
+      const found = engine.get(1, key);
+      if (found === DAMAGED) damaged.push(key);
+      else assert.deepEqual(found, row, key);
+    }
+  };
+  assert.deepEqual(await boot(dir, read), []);
+  assert.ok(damaged.includes(WRITES[500]!.key) && damaged.length < 100, damaged.join());
 
-    const scrub = async (engine: Engine, opened: OpenedEngine): Promise<void> => {
-      while (opened.lastScrub === undefined) await nextTick();
-      const found = engine.takeDamaged!().map(({ key }) => key);
-      assert.deepEqual([found.toSorted(), opened.lastScrub.damagedRows], [damaged, damaged.length]);
-    };
-    assert.deepEqual(await boot(dir, scrub), []);
-  },
-);
+  const scrub = async (engine: Engine, opened: OpenedEngine): Promise<void> => {
+    while (opened.lastScrub === undefined) await nextTick();
+    const found = engine.takeDamaged!().map(({ key }) => key);
+    assert.deepEqual([found.toSorted(), opened.lastScrub.damagedRows], [damaged, damaged.length]);
+  };
+  assert.deepEqual(await boot(dir, scrub), []);
+});
 
 for (const isReverse of [false, true]) {
   const direction = isReverse ? "descending" : "ascending";
-  test(`rocksdb: a corrupt block fails a range in ${direction} order`, options, async () => {
+  test(`rocksdb: a corrupt block fails a range in ${direction} order`, async () => {
     const dir = await filledDirectory();
     corruptText(dir, VALUES[500]!);
     const failures = await boot(dir, (engine) => engine.range(1, "b/", "b0", isReverse, 2_000));
@@ -89,7 +83,7 @@ for (const isReverse of [false, true]) {
   });
 }
 
-test("rocksdb: a scan of a corrupt block fails, and the node stops", options, async () => {
+test("rocksdb: a scan of a corrupt block fails, and the node stops", async () => {
   const dataDir = temporaryDirectory();
   {
     await using db = await open({ dataDir, ...ROCKSDB });
@@ -106,7 +100,7 @@ test("rocksdb: a scan of a corrupt block fails, and the node stops", options, as
   assert.match(String(await failure), /^DiskFailureError: .*a range of rows is unreadable/);
 });
 
-test("rocksdb: refuses data files without the file CURRENT, and keeps them", options, async () => {
+test("rocksdb: refuses data files without the file CURRENT, and keeps them", async () => {
   const dir = await filledDirectory();
   renameSync(join(dir, "CURRENT"), join(dir, "elsewhere"));
   await assert.rejects(
@@ -117,7 +111,7 @@ test("rocksdb: refuses data files without the file CURRENT, and keeps them", opt
   await boot(dir, (engine) => assert.deepEqual(engine.get(1, WRITES[0]!.key), WRITES[0]!.row));
 });
 
-test("rocksdb: a clean shutdown leaves no rows in the write-ahead log", options, async () => {
+test("rocksdb: a clean shutdown leaves no rows in the write-ahead log", async () => {
   const dir = await filledDirectory();
   const logs = readdirSync(dir).filter((name) => name.endsWith(".log"));
   assert.deepEqual(
@@ -127,7 +121,7 @@ test("rocksdb: a clean shutdown leaves no rows in the write-ahead log", options,
 });
 
 for (const method of ["entries", "prefetch"] as const) {
-  test(`rocksdb: a call of ${method} does not retain compacted files`, options, async () => {
+  test(`rocksdb: a call of ${method} does not retain compacted files`, async () => {
     const dir = temporaryDirectory();
     const database = await rocksDb.open(dir);
     try {

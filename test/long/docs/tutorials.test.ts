@@ -101,12 +101,12 @@ class Sandbox {
     return text.replace(pattern, (port) => String(this.#port(Number(port))));
   }
 
-  /** Saves a program. The page's own `tsc` command type-checks TypeScript. */
+  /** Saves a program, and checks its types. */
   async save({ name, source }: FileStep): Promise<void> {
     writeFileSync(join(this.#dir, name), source);
-    if (!name.endsWith(".js")) return;
+    if (!/\.[jt]s$/.test(name)) return;
     // test/long/package/ checks the declaration files, which takes most of the time.
-    const flags = "--ignoreConfig --target es2023 --types node --checkJs --noEmit --skipLibCheck";
+    const flags = "--ignoreConfig --target esnext --types node --checkJs --noEmit --skipLibCheck";
     await this.#runToEnd(`node_modules/.bin/tsc ${flags} ${name}`, "");
   }
 

@@ -26,7 +26,6 @@ import {
 } from "../../support/clusters/cli.ts";
 import { SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
 import { at, freeBasePort, freePorts } from "../../support/ports.ts";
-import { enginePackage } from "../../support/programs.ts";
 
 const root = mkdtempSync(join(tmpdir(), "gramme-directory-"));
 /** A failed test leaves its nodes running, and they would keep this process alive. */
@@ -86,31 +85,27 @@ class Solo {
 }
 
 for (const engine of ["log", "lmdb", "rocksdb"]) {
-  test(
-    `durable: ${engine}: status reports how the previous run ended`,
-    enginePackage(engine),
-    async () => {
-      const solo = await Solo.of(`boots-${engine}`);
-      const first = await solo.start("--engine", engine);
-      const { dir, sync, boot, findings } = await solo.storage();
-      assert.deepEqual([dir, sync, boot, findings], [solo.dir, "always", "first", ""]);
-      assert.equal((await solo.run("put", "key", "value")).code, 0);
-      assert.equal(await first.stop(), 0);
-      assert.match(first.log, /has created a new store\.$/m);
+  test(`durable: ${engine}: status reports how the previous run ended`, async () => {
+    const solo = await Solo.of(`boots-${engine}`);
+    const first = await solo.start("--engine", engine);
+    const { dir, sync, boot, findings } = await solo.storage();
+    assert.deepEqual([dir, sync, boot, findings], [solo.dir, "always", "first", ""]);
+    assert.equal((await solo.run("put", "key", "value")).code, 0);
+    assert.equal(await first.stop(), 0);
+    assert.match(first.log, /has created a new store\.$/m);
 
-      const second = await solo.start("--engine", engine);
-      assert.equal((await solo.storage())["boot"], "clean");
-      assert.equal((await solo.run("get", "key")).stdout, "value\n");
-      await second.stop("SIGKILL");
-      assert.match(second.log, /after a clean shutdown\.$/m);
+    const second = await solo.start("--engine", engine);
+    assert.equal((await solo.storage())["boot"], "clean");
+    assert.equal((await solo.run("get", "key")).stdout, "value\n");
+    await second.stop("SIGKILL");
+    assert.match(second.log, /after a clean shutdown\.$/m);
 
-      const third = await solo.start("--engine", engine);
-      assert.equal((await solo.storage())["boot"], "unclean");
-      assert.match(third.log, /did not shut down cleanly.* No action is needed\.$/m);
-      assert.equal((await solo.run("get", "key")).stdout, "value\n");
-      assert.equal(await third.stop("SIGINT"), 0);
-    },
-  );
+    const third = await solo.start("--engine", engine);
+    assert.equal((await solo.storage())["boot"], "unclean");
+    assert.match(third.log, /did not shut down cleanly.* No action is needed\.$/m);
+    assert.equal((await solo.run("get", "key")).stdout, "value\n");
+    assert.equal(await third.stop("SIGINT"), 0);
+  });
 }
 
 async function startDev(

@@ -11,7 +11,6 @@ import { VERSION } from "#src/server/version.ts";
 import { RunningProcess } from "../../support/clusters/cli.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { eventually } from "../../support/eventually.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { HINTED_KEYS, writeBase, writeHinted, writeLast, writeLater } from "./contents.ts";
 import {
   ENGINES,
@@ -50,8 +49,6 @@ const isUnreleased = readFileSync("CHANGELOG.md", "utf8").includes(`## ${VERSION
 if (!isUnreleased && existsSync(join(FIXTURES, VERSION))) {
   refuse(`Version ${VERSION} is released, so its fixtures must stay. Set the next version first.`);
 }
-const { skip } = enginePackage("rocksdb");
-if (skip !== false) refuse(`This command ${skip}.`);
 await setClock(WRITTEN_AT_MS);
 
 for (const engine of ENGINES) {

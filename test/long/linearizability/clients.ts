@@ -47,7 +47,9 @@ export function redisClient(port: number): ModelClient {
       "redis-value": {
         ...lock,
         increment,
-        set: async (key, value) => void (await redis.set(key, value)),
+        set: async (key, value) => {
+          await redis.set(key, value);
+        },
       },
       "redis-list": {
         get: async (key) => (await redis.lrange(key, 0, -1)).map((each) => `${each},`).join(""),
@@ -107,7 +109,9 @@ export async function typeScriptClient(address: string): Promise<ModelClient> {
       "api-value": {
         ...lock,
         swap,
-        set: async (key, value) => void (await bucket.put(key, value)),
+        set: async (key, value) => {
+          await bucket.put(key, value);
+        },
       },
     },
     connect: () => Promise.resolve(true),

@@ -11,7 +11,7 @@ import { freeBasePort } from "../../support/ports.ts";
 const NODE_PACKAGE =
   process.platform === "darwin" && process.arch === "arm64" ? "node-bin" : "node";
 const TOOLS = {
-  "node-oldest": `npm:${NODE_PACKAGE}-${process.platform}-${process.arch}@20.19.0`,
+  "node-oldest": `npm:${NODE_PACKAGE}-${process.platform}-${process.arch}@26.0.0`,
 };
 const INSTALL = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
 const COMMAND_TIMEOUT_MS = 280_000;

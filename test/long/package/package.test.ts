@@ -71,7 +71,7 @@ describe("the npm package", () => {
     for (const name of ["types.mts", "types.cts"]) {
       writeFileSync(join(project, name), lines.join(""));
     }
-    const flags = "--noEmit --strict --module nodenext --target es2023 --types node".split(" ");
+    const flags = "--noEmit --strict --module nodenext --target es2025 --types node".split(" ");
     const typeRoots = ["--typeRoots", resolve("node_modules/@types")];
     await run(resolve("node_modules/.bin/tsc"), [...flags, ...typeRoots, "types.mts", "types.cts"]);
   });
@@ -93,10 +93,8 @@ describe("the npm package", () => {
     const [, source] = /^```ts\n([^]*?)^```/m.exec(readFileSync("README.md", "utf8"))!;
     assert.ok(readFileSync("README.md", "utf8").includes(basename(tarball)));
     writeFileSync(join(project, "readme.mts"), source!);
-    const flags = "--ignoreConfig --noCheck --module nodenext --target es2023".split(" ");
-    await run(resolve("node_modules/.bin/tsc"), [...flags, "readme.mts"]);
     const output = source!.match(/(?<=^console\.log\(.*\); \/\/ ).*/gm)!;
-    assert.equal(await run(oldestNode, ["readme.mjs"]), `${output.join("\n")}\n`);
+    assert.equal(await run(oldestNode, ["readme.mts"]), `${output.join("\n")}\n`);
   });
 
   test("package: the command starts a node with gRPC", async () => {
@@ -120,9 +118,9 @@ describe("the npm package", () => {
   });
 
   for (const [name, program, args] of [
-    ["Node.js 20", oldestNode, ["main.mjs"]],
+    ["the oldest Node.js", oldestNode, ["main.mjs"]],
     ["this Node.js", process.execPath, ["main.mjs"]],
-    ["Node.js 20 from CommonJS", oldestNode, ["main.cjs"]],
+    ["the oldest Node.js from CommonJS", oldestNode, ["main.cjs"]],
     ["this Node.js from CommonJS", process.execPath, ["main.cjs"]],
   ] as const) {
     test(`package: it runs on ${name}`, () => exercise(program, args, project));

@@ -74,7 +74,10 @@ class Comparison {
     const types = await this.#compare([...step, ...keys.map((key) => direct(["TYPE", key]))]);
     if ("kind" in types) return types;
     if (keys.length === 0) return undefined;
-    if (step[0]!.args[0] === "SPOP") return void (await this.sendBoth(`DEL ${keys[0]}`));
+    if (step[0]!.args[0] === "SPOP") {
+      await this.sendBoth(`DEL ${keys[0]}`);
+      return;
+    }
     const reads = keys.flatMap((key, at) => {
       const line = (READ_ALL[String(types[step.length + at])] ?? "EXISTS %").replace("%", key);
       const args = key.includes("near") ? ["DISTANCES"] : line.split(" ");

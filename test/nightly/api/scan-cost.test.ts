@@ -10,12 +10,11 @@ import { keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import { ScanCursors } from "#src/gateway/redis/session/scan-cursors.ts";
 import { open, text } from "#src/index.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
-import { enginePackage } from "../../support/programs.ts";
 
 const NAMES = Array.from({ length: 400 }, (_, index) => `key ${1_000 + index}`);
 
 for (const engine of ["memory", "log", "lmdb", "rocksdb"] as const) {
-  test(`scan: on ${engine}, a page costs what it returns`, enginePackage(engine), async (t) => {
+  test(`scan: on ${engine}, a page costs what it returns`, async (t) => {
     const dataDir = mkdtempSync(join(tmpdir(), "gramme-scan-cost-"));
     const settings =
       engine === "memory" ? {} : { dataDir, storage: { engine, reserveBytes: 65_536 } };

@@ -35,7 +35,9 @@ test("five nodes: each sale has one ticket while a leader is killed and returns"
   await Promise.all(IDS.map(start));
   await using db = await connect(addresses);
   const [sold, tickets] = [db.bucket("sold", json<number>()), db.bucket("tickets", json<number>())];
-  const read = async (): Promise<void> => void (await sold.count());
+  const read = async (): Promise<void> => {
+    await sold.count();
+  };
   await eventually("the start of the cluster", read, TIMEOUT_MS);
 
   const options = { timeoutMs: TIMEOUT_MS };

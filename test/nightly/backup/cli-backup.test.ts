@@ -7,7 +7,6 @@ import { test } from "node:test";
 import { newDirectory } from "../../support/backups.ts";
 import { CLI } from "../../support/clusters/cli.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
-import { enginePackage } from "../../support/programs.ts";
 import {
   backUp,
   fill,
@@ -18,7 +17,7 @@ import {
   withDev,
 } from "../../long/backup/backup-commands.ts";
 
-test("backup: restores across storage engines", enginePackage("rocksdb"), async () => {
+test("backup: restores across storage engines", async () => {
   const path: readonly (readonly [engine: string, nodes: number])[] = [
     ["lmdb", 3],
     ["rocksdb", 1],

@@ -15,7 +15,6 @@ import { gramme } from "../../support/clusters/cli.ts";
 import { noise } from "../../support/faults/corrupt-files.ts";
 import { DurableCluster } from "../../support/clusters/durable-cluster.ts";
 import { withRetries } from "../../support/clusters/durable-load.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { DISK_BYTES, MIB, skipReason, SmallDisks } from "../../support/faults/small-disks.ts";
 
 const RESERVE = ["--set", `storage.reserveBytes=${MIB}`];
@@ -43,7 +42,7 @@ const CASES: readonly { readonly isKilled: boolean; readonly count: number }[] =
 ];
 
 for (const [engine, { args, diskBytes, fitsBytes }] of Object.entries(ENGINES)) {
-  const skip = mountSkip || enginePackage(engine).skip;
+  const skip = mountSkip;
   for (const { isKilled, count } of CASES) {
     const how = isKilled ? "killed and restarted" : "left running";
     test(
@@ -101,7 +100,7 @@ for (const [engine, { args, diskBytes, fitsBytes }] of Object.entries(ENGINES)) 
 
 test(
   "durable: rocksdb: the flush of a large write buffer does not fill the disk",
-  { skip: mountSkip || enginePackage("rocksdb").skip },
+  { skip: mountSkip },
   async (t) => {
     const disks = new SmallDisks();
     try {

@@ -10,7 +10,6 @@ import { Random } from "#src/core/base/random.ts";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
 import { Ledger } from "../../support/clusters/durable-ledger.ts";
 import { LedgerLoad } from "../../support/clusters/durable-load.ts";
-import { enginePackage } from "../../support/programs.ts";
 import { FIRST_SEED } from "../../support/seeds.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
 
@@ -53,19 +52,15 @@ for (const [engine, sync, args] of [
   ["rocksdb", "interval", ["--set", "storage.syncIntervalMs=50"]],
   ["rocksdb", "never", []],
 ] as const) {
-  test(
-    `durable: ${engine}, sync ${sync}: no data is lost in ${CYCLES} kill cycles`,
-    enginePackage(engine),
-    async (t) => {
-      const flags = ["--engine", engine, "--sync", sync, ...SMALL_RESERVE, ...args];
-      const cluster = await DurableCluster.start({ args: flags });
-      try {
-        await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${FIRST_SEED}`), t);
-      } finally {
-        await cluster.end();
-      }
-    },
-  );
+  test(`durable: ${engine}, sync ${sync}: no data is lost in ${CYCLES} kill cycles`, async (t) => {
+    const flags = ["--engine", engine, "--sync", sync, ...SMALL_RESERVE, ...args];
+    const cluster = await DurableCluster.start({ args: flags });
+    try {
+      await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${FIRST_SEED}`), t);
+    } finally {
+      await cluster.end();
+    }
+  });
 }
 
 async function killAndVerify(

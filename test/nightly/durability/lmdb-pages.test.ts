@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { lmdbEngine } from "#src/server/disk/engines/lmdb-engine.ts";
 import type { EngineDatabase } from "#src/server/disk/engines/storage-engine.ts";
-import { enginePackage } from "../../support/programs.ts";
 
 const KEYS = Array.from({ length: 300 }, (_, index) => `m-key-${1_000 + index}`);
 const PAGE_ENTRIES = 7;
@@ -34,7 +33,7 @@ function scan(
   return keys;
 }
 
-test("lmdb: a range fails rather than skip intact rows", enginePackage("lmdb"), async (t) => {
+test("lmdb: a range fails rather than skip intact rows", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "gramme-lmdb-"));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const value = new Uint8Array(100);

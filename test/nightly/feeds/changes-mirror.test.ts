@@ -11,13 +11,12 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type DynamoBucket, GrammeError, text } from "gramme/client";
 import { GrowingCluster, output } from "../../support/clusters/growing-cluster.ts";
-import { HAS_SQLITE, MIRROR_PROGRAM, openMirror } from "../../support/sqlite-mirror.ts";
+import { MIRROR_PROGRAM, openMirror } from "../../support/sqlite-mirror.ts";
 
 const WRITES = Number(process.env["GRAMME_MIRROR_WRITES"] ?? 20_000);
 const KEYS = WRITES / 20;
 const IN_FLIGHT = Math.min(256, WRITES / 1_000);
 const CATCH_UP_WITHIN_MS = 60_000 + WRITES / 5;
-const skip = !HAS_SQLITE && "node:sqlite needs Node.js 24";
 
 /** Puts, deletes and atomic batches on random keys. Returns how many were acknowledged. */
 async function write(bucket: DynamoBucket<string>, count: number): Promise<number> {
@@ -44,7 +43,7 @@ async function write(bucket: DynamoBucket<string>, count: number): Promise<numbe
 
 test(
   "changes: a mirror in SQLite ends equal to the bucket",
-  { skip, timeout: 300_000 + WRITES },
+  { timeout: 300_000 + WRITES },
   async (t) => {
     const cluster = await GrowingCluster.start(3, 5);
     const path = join(cluster.root, "mirror.db");
@@ -105,7 +104,7 @@ test(
       assert.equal(consumer.exitCode, null, "the consumer has failed");
       const stored = new Map<string, string>();
       for await (const { key, value } of bucket.scan({ r: "all" })) stored.set(String(key), value);
-      const mirrored = new Map(rowsOf.all().map(({ key, value }) => [key!, value!]));
+      const mirrored = new Map(rowsOf.all().map(({ key, value }) => [String(key), String(value)]));
       const keys = new Set([...stored.keys(), ...mirrored.keys()]);
       const differing = [...keys].filter((key) => stored.get(key) !== mirrored.get(key));
       if (differing.length === 0) return t.diagnostic(`${writes} writes, ${stored.size} keys`);

@@ -178,7 +178,8 @@ class Bank {
     if (kind === "pipeline") {
       const sent = Array.from({ length: 32 }, () => this.#transfer(redis, node, "script"));
       await Promise.allSettled(sent);
-      return void (await Promise.all(sent));
+      await Promise.all(sent);
+      return;
     }
     const first = random.integer(ACCOUNTS);
     const second = (first + 1 + random.integer(ACCOUNTS - 1)) % ACCOUNTS;

@@ -7,18 +7,18 @@ import { test } from "node:test";
 import { context, SpanStatusCode, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import {
-  BasicTracerProvider,
+  TracerProvider,
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-base";
+} from "@opentelemetry/sdk-trace";
 import { connect, text } from "gramme";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
 
 test("tracing: the active span propagates to the receiving node and on to the owner", async (t) => {
   const spans = new InMemorySpanExporter();
-  const spanProcessors = [new SimpleSpanProcessor(spans)];
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+  const spanProcessors = [new SimpleSpanProcessor({ exporter: spans })];
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   const cluster = await startCluster({ replicas: 1, partitions: 16 });
   t.after(() => cluster.close());

@@ -199,14 +199,16 @@ test("unknown fields: no later call overtakes a put that reads them first", asyn
     await raw.put("ada", { name: "Ada", plan: "pro" });
     return { ifVersion: (await users.getVersioned("ada")).version };
   };
+  const first = await read();
   const results = await Promise.all([
-    users.put("ada", { name: "Bob" }, await read()),
+    users.put("ada", { name: "Bob" }, first),
     raw.get("ada"),
     users.put("ada", { name: "Eve" }),
     raw.get("ada"),
   ]);
   assert.deepEqual([results[1], results[3]], [{ name: "Bob", plan: "pro" }, { name: "Eve" }]);
-  await Promise.all([users.put("ada", { name: "Bob" }, await read()), store.close()]);
+  const second = await read();
+  await Promise.all([users.put("ada", { name: "Bob" }, second), store.close()]);
 });
 
 test("unknown fields: no call for several keys overtakes a put that reads them first", async () => {

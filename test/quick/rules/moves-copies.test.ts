@@ -264,7 +264,9 @@ test("rule M15: a copy with a dot of its owner reserves a later actor epoch", ()
   const { sim, target, key } = cluster;
   const minted = new Map<NodeId, number>();
   sim.observe({
-    onEvent: (node, event) => void (event.kind === "dot-minted" && minted.set(node, event.epoch)),
+    onEvent: (node, event) => {
+      if (event.kind === "dot-minted") minted.set(node, event.epoch);
+    },
   });
   cluster.put("v");
   cluster.start();

@@ -96,7 +96,11 @@ test("rule M10: a write that was sent before the fence is refused after it", () 
   cluster.put("v");
   cluster.holdStepAfter("fenced");
   let writes = 0;
-  sim.observe({ onPersist: () => void writes++ });
+  sim.observe({
+    onPersist: () => {
+      writes++;
+    },
+  });
   sim.network.send(0, 2, late[0]!);
   sim.runFor(100);
   assert.equal(writes, 0);

@@ -281,8 +281,9 @@ test("commit log: a node that is not a replica returns to a leader that was sile
   const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
   const targets: NodeId[] = [];
   sim.observe({
-    onSend: (from, to, { kind }) =>
-      void (kind === "forward-request" && from === outsider && targets.push(to)),
+    onSend: (from, to, { kind }) => {
+      if (kind === "forward-request" && from === outsider) targets.push(to);
+    },
   });
   sim.runFor(2_000);
   const stop = dropMessages(sim, (_, to, from) => from === outsider && to === first);
@@ -307,7 +308,9 @@ test("commit log: one lost ping does not replace a distant leader that has answe
   const distant = sim.members.find((id) => layout.regionOf(id) !== layout.regionOf(first))!;
   const targets: NodeId[] = [];
   sim.observe({
-    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+    onSend: (_, to, { kind }) => {
+      if (kind === "forward-request") targets.push(to);
+    },
   });
   const stop = dropMessages(sim, ({ kind }) => kind === "ping");
   client.send({ kind: "get", key: KEY }, distant, {}, () => {});

@@ -180,7 +180,9 @@ test("forwarding: a write that has waited for a pong returns to a coordinator th
   sim.runFor(3_000);
   const targets: string[] = [];
   sim.observe({
-    onSend: (_, to, { kind }) => void (kind === "forward-request" && targets.push(to)),
+    onSend: (_, to, { kind }) => {
+      if (kind === "forward-request") targets.push(to);
+    },
   });
   let pinged: string | undefined;
   const stop = dropMessages(sim, ({ kind }, to) => kind === "ping" && (pinged = to) !== third);

@@ -80,7 +80,10 @@ class Counters {
   }
 
   #increment(at: number): void {
-    if (this.#isStopped) return void this.#running--;
+    if (this.#isStopped) {
+      this.#running--;
+      return;
+    }
     const command = { kind: "mutate", key: KEYS[at]!, type: "text", steps: [STEP] } as const;
     this.client.send(command, "n5", {}, ({ reply, call }) => {
       if (call.code === "OUTCOME_UNKNOWN") this.#unknown[at]!++;

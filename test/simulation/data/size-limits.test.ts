@@ -380,7 +380,11 @@ test("size limits: reports that arrive out of order do not cause ever more repor
   sim.runFor(1_000);
   write(sim, names("k", 40));
   let reports = 0;
-  sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "size-limit" && reports++) });
+  sim.observe({
+    onSend: (_from, _to, { kind }) => {
+      if (kind === "size-limit") reports++;
+    },
+  });
   for (const node of [...sim.nodes, ...sim.nodes]) {
     sim.node(node).crash();
     sim.node(node).restart();

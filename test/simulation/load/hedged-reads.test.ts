@@ -38,7 +38,11 @@ function measure(options: {
   sim.runFor(1_000);
   sim.node("n3").slow(slowness);
   let replicaReads = 0;
-  sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "read" && replicaReads++) });
+  sim.observe({
+    onSend: (_from, _to, { kind }) => {
+      if (kind === "read") replicaReads++;
+    },
+  });
   const reads = Array.from({ length: READS }, (_, index) => {
     const [written, { key, node }] = [keys[index % KEYS]!, keys[(index * 7) % KEYS]!];
     if (index % 10 === 0) client.put(written.key, `w${index}`, { node: written.node });
@@ -101,8 +105,9 @@ test("hedged reads: stay within budget when all other replicas stall", () => {
     sim.runFor(2);
   }
   let hedges = 0;
-  const count = (_node: string, event: CoreEvent): void =>
-    void (event.kind === "hedge-sent" && hedges++);
+  const count = (_node: string, event: CoreEvent): void => {
+    if (event.kind === "hedge-sent") hedges++;
+  };
   sim.observe({ onEvent: count });
   for (const name of ["n2", "n3", "n4", "n5"]) sim.node(name).pause();
   for (let index = 0; index < 1_000; index++) {

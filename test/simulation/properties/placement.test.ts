@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { balanceOf } from "#src/core/model/ring/placement/balance.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
 import { fairShares } from "#src/core/model/ring/placement/fair-shares.ts";
@@ -220,7 +220,7 @@ test("placement: rejects an invalid spec and reports the limit and the actual va
   }
 });
 
-test("placement: keeps owners distinct and respects zones through any sequence of changes", () => {
+test("placement: keeps owners distinct and respects zones through any sequence of changes", async () => {
   const member = fc.record({
     weight: fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 8 }), fc.constant(1000)),
     zone: fc.constantFrom("a", "b", "c"),
@@ -228,7 +228,7 @@ test("placement: keeps owners distinct and respects zones through any sequence o
   });
   const members = fc.array(member, { minLength: 1, maxLength: 14 });
   const replicas = fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 4, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       members,
       replicas,
@@ -267,9 +267,9 @@ const COMPLEX_HISTORY = [
   { join: false, pick: 0 },
 ];
 
-test("placement, balanced: stays even and moves little over many changes without zones", () => {
+test("placement, balanced: stays even and moves little over many changes without zones", async () => {
   const step = fc.record({ join: fc.boolean(), pick: fc.nat(100) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 12 }), (steps) => {
       const shape = { partitionCount: 128, replicas: 3 };
       let nodes = nodesOf(5);

@@ -1,10 +1,13 @@
 /** An application with an embedded member. It writes one key when its node has joined again. */
-import { open } from "gramme";
+import { type NodeEvent, open } from "gramme";
 
 const options = JSON.parse(process.argv[2]!) as Parameters<typeof open>[0] & { node: object };
 let onRemoved!: () => void;
 const removed = new Promise<void>((resolve) => (onRemoved = resolve));
-const store = await open({ ...options, onEvent: ({ kind }) => kind === "removed" && onRemoved() });
+const store = await open({
+  ...options,
+  onEvent: ({ kind }: NodeEvent) => kind === "removed" && onRemoved(),
+});
 const bucket = store.bucket("items");
 await bucket.put("before", 1, { timeoutMs: 60_000 });
 process.once("SIGTERM", () => void store.close());

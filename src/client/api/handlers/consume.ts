@@ -111,7 +111,8 @@ export class Consumption {
     const { onError = (failure: JobFailure) => warn(this.#queue.name, failure) } = this.#options;
     while (!this.#isStopping) {
       try {
-        return void (await step());
+        await step();
+        return;
       } catch (error) {
         if (this.#isStopping) return;
         if (!isOutage(error)) throw error;

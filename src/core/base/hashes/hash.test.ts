@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { hash32, hash32OfString } from "./hash.ts";
 
 /** Published vectors of MurmurHash3_x86_32: input as a binary string, seed, hash. */
@@ -37,8 +37,8 @@ test("hash32: agrees with the published vectors", () => {
   }
 });
 
-test("hash32: a byte range and the equivalent binary string have the same hash", () => {
-  fc.assert(
+test("hash32: a byte range and the equivalent binary string have the same hash", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 40 }),
       fc.nat(5),

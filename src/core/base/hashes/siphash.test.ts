@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { sipHash, parseSipKey } from "./siphash.ts";
 
 /**
@@ -32,9 +32,9 @@ test("sipHash: matches all 64 reference vectors", () => {
   }
 });
 
-test("sipHash: matches a bigint implementation at any offset", () => {
+test("sipHash: matches a bigint implementation at any offset", async () => {
   const key = fc.uint8Array({ minLength: 16, maxLength: 16 });
-  fc.assert(
+  await fc.assert(
     fc.property(key, fc.uint8Array({ maxLength: 80 }), fc.nat(9), (keyBytes, bytes, margin) => {
       const framed = new Uint8Array(bytes.length + 2 * margin).fill(0xee);
       framed.set(bytes, margin);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
 import type { IdentityCopy } from "./identity-codec.ts";
@@ -56,8 +56,8 @@ const copies: fc.Arbitrary<IdentityCopy> = fc.record({
     .map(({ floor, ...rest }) => ({ ...rest, bootFloor: Math.floor(floor * rest.leaseEnd) })),
 });
 
-test("every identity round-trips", () => {
-  fc.assert(
+test("every identity round-trips", async () => {
+  await fc.assert(
     fc.property(copies, ({ copy, identity }) => {
       const { actor, rows } = identity;
       // The generator creates objects without a prototype, which deepEqual treats as different.
@@ -104,8 +104,8 @@ test("a later version decodes to its number, and invalid fields decode to undefi
   assert.equal(decodeIdentity(resealed(invalid)), undefined, "an unknown flag");
 });
 
-test("decoding arbitrary bytes never throws", () => {
-  fc.assert(
+test("decoding arbitrary bytes never throws", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 200 }), (tail) => {
       const bytes = Uint8Array.of(0x47, 0x72, 0x49, 0x64, 1, ...tail);
       assert.equal(typeof decodeIdentity(resealed(bytes)) === "number", false);

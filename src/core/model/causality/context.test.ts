@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Random } from "../../base/random.ts";
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
@@ -64,12 +64,12 @@ function checkUniverse(actors: readonly Actor[], highest: number): void {
   }
 }
 
-test("context: agrees with a set of dots for random dots added in any order", () => {
+test("context: agrees with a set of dots for random dots added in any order", async () => {
   const dots = fc.array(
     fc.tuple(fc.nat(2), fc.integer({ min: 1, max: 14 })).map(([actor, n]) => `${actor},${n}`),
     { maxLength: 30 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(dots, dots, fc.nat(), (leftDots, rightDots, seed) => {
       const [left, right] = [contextOf(ACTORS, leftDots), contextOf(ACTORS, rightDots)];
       checkContent(ACTORS, left, new Set(leftDots), 16);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { HybridTime } from "./hybrid-time.ts";
 import { compareTimes, TIME_ZERO, timeAfter } from "./hybrid-time.ts";
 
@@ -29,14 +29,14 @@ test("hybrid time: a correct clock can overwrite a timestamp far in the future",
   assert.deepEqual(time, { ms: MS_MAX, tick: 0 });
 });
 
-test("hybrid time: always increases and fits in 48 and 16 bits for any wall clock", () => {
+test("hybrid time: always increases and fits in 48 and 16 bits for any wall clock", async () => {
   const walls = fc.oneof(
     fc.double(),
     fc.integer(),
     fc.constantFrom(-1, 0, MS_MAX, MS_MAX + 1, Infinity, -Infinity, Number.NaN),
   );
   const seen = fc.record({ ms: fc.nat(2 ** 31), tick: fc.nat(TICK_MAX) });
-  fc.assert(
+  await fc.assert(
     fc.property(walls, seen, (wallMs, before) => {
       const time = timeAfter(wallMs, before);
       assert.ok(Number.isInteger(time.ms) && time.ms >= 0 && time.ms <= MS_MAX);

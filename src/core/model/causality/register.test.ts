@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Actor } from "./actor.ts";
 import { EMPTY_CONTEXT, createEntry, withDot } from "./context.ts";
 import type { HybridTime } from "./hybrid-time.ts";
@@ -22,9 +22,9 @@ import {
 const A: Actor = { high: 1, low: 1, epoch: 1 };
 const B: Actor = { high: 2, low: 2, epoch: 1 };
 
-test("register: round-trips the time and value through a payload", () => {
+test("register: round-trips the time and value through a payload", async () => {
   const values = fc.uint8Array({ maxLength: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat({ max: 2 ** 48 - 2 }), fc.nat(0x3fff), values, (ms, tick, value) => {
       const time = { ms, tick };
       const payload = registerPayload(time, value);

@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { bucketOf, checkKey, keyOf, userKeyOf } from "./key.ts";
 import { checkNodeId, nodeId } from "../node-id.ts";
 
-test("key: round-trips the bucket and any user key bytes", () => {
+test("key: round-trips the bucket and any user key bytes", async () => {
   const bucket = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
   const userKey = fc
     .uint8Array({ minLength: 1, maxLength: 200 })
     .map((bytes) => String.fromCharCode(...bytes));
-  fc.assert(
+  await fc.assert(
     fc.property(bucket, userKey, (name, user) => {
       assert.equal(checkKey(name, user), undefined);
       const key = keyOf(name, user);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { toBinary } from "../../base/utf8.ts";
 import {
   bucketOf,
@@ -43,8 +43,8 @@ function compareParts(left: TuplePart, right: TuplePart): number {
   return Number(a! > b!) - Number(a! < b!);
 }
 
-test("tuple: key order is value order, and a key prefix is a tuple prefix", () => {
-  fc.assert(
+test("tuple: key order is value order, and a key prefix is a tuple prefix", async () => {
+  await fc.assert(
     fc.property(tuple, tuple, (left, right) => {
       const [a, b] = [tupleKeyOf("b", left), tupleKeyOf("b", right)];
       const shared = left.slice(0, right.length);
@@ -58,8 +58,8 @@ test("tuple: key order is value order, and a key prefix is a tuple prefix", () =
   );
 });
 
-test("tuple: every part keeps its type and value", () => {
-  fc.assert(
+test("tuple: every part keeps its type and value", async () => {
+  await fc.assert(
     fc.property(fc.array(part, { minLength: 1, maxLength: 4 }), (parts) => {
       fc.pre(checkTuple("b", parts) === undefined);
       const key = tupleKeyOf("b", parts);

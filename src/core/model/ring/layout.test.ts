@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { balanceOf } from "./placement/balance.ts";
 import { type LayoutChange, MOVED } from "./changes/layout-change.ts";
 import { keyOf } from "../keys/key.ts";
@@ -181,9 +181,9 @@ test("layout: rejects a change that could never complete", () => {
   );
 });
 
-test("layout: accepts a table only if every partition has distinct, valid owners", () => {
+test("layout: accepts a table only if every partition has distinct, valid owners", async () => {
   const table = fc.uint16Array({ minLength: 32, maxLength: 32, max: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(table, (ownerIndexes) => {
       const rows = Array.from({ length: 16 }, (_, p) => [
         ...ownerIndexes.subarray(2 * p, 2 * p + 2),

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { balanceOf } from "./placement/balance.ts";
 import { planChange, stepTowards, targetLayoutOf } from "./placement/desired-layout.ts";
 import { Fallbacks } from "./fallbacks.ts";
@@ -35,7 +35,7 @@ function assertDistinctNodes(ids: readonly string[]): void {
   assert.equal(new Set(ids.map(nodeOf)).size, ids.length, ids.join());
 }
 
-test("processes: no node is counted twice as a replica, fallback or voter, also during a change", () => {
+test("processes: no node is counted twice as a replica, fallback or voter, also during a change", async () => {
   const member = fc.tuple(fc.integer({ min: 1, max: 5 }), fc.constantFrom("", "a", "b"));
   const property = fc.property(
     fc.array(member, { minLength: 2, maxLength: 7 }),
@@ -63,7 +63,7 @@ test("processes: no node is counted twice as a replica, fallback or voter, also 
       }
     },
   );
-  fc.assert(property, { numRuns: scaled(60) });
+  await fc.assert(property, { numRuns: scaled(60) });
 });
 
 test("processes: the partitions of a node are spread evenly over its processes", () => {

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/keys/key.ts";
@@ -253,9 +253,9 @@ test("segment index: matches the documented bytes and detects bit flips and trun
   assert.deepEqual(met, [], "an entry of an invalid file was visited");
 });
 
-test("codecs: never throw on arbitrary bytes", () => {
+test("codecs: never throw on arbitrary bytes", async () => {
   const header = new RecordHeader();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 300 }), fc.nat(400), (bytes, offset) => {
       const end = bytes.length - 4;
       const sealed = bytes.slice();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Key } from "../../model/keys/key.ts";
 import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
@@ -159,10 +159,10 @@ test("recovery: does not rescan the active segment for each damaged row", () => 
   assert.ok(disk.bytesRequested < 6 * bytes.length, `${disk.bytesRequested} of ${bytes.length}`);
 });
 
-test("recovery: never throws or hangs on arbitrary bytes", () => {
+test("recovery: never throws or hangs on arbitrary bytes", async () => {
   const file = fc.uint8Array({ maxLength: 3000 });
   const names = [FIRST, SECOND, "segment-0000000001.index", ...MANIFEST_FILES];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.constantFrom(...names), file), { maxLength: 4 }), (files) => {
       const disk = new PlainDisk();
       for (const [name, bytes] of files) disk.files.set(name, bytes);
@@ -194,10 +194,10 @@ test("recovery: a header that claims a 4 GiB row causes reads bounded by the fil
   }
 });
 
-test("recovery: never throws or hangs on arbitrary header fields with valid checksums", () => {
+test("recovery: never throws or hangs on arbitrary header fields with valid checksums", async () => {
   const whole = filled(40);
   const wrong = fc.tuple(fc.nat(39), fc.constantFrom(8, 10, 14, 15, 16, 18, 20, 24), fc.nat());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(wrong, { minLength: 1, maxLength: 6 }), (corruptions) => {
       const disk = whole.copy();
       for (const [i, field, value] of corruptions) {
@@ -226,7 +226,7 @@ test("recovery: never throws or hangs on arbitrary header fields with valid chec
   );
 });
 
-test("recovery: after random corruption, each row is correct or reported as damaged", () => {
+test("recovery: after random corruption, each row is correct or reported as damaged", async () => {
   const whole = filled(40);
   const names = [...whole.files.keys()];
   const wrong = fc.record({
@@ -235,7 +235,7 @@ test("recovery: after random corruption, each row is correct or reported as dama
     bytes: fc.uint8Array({ minLength: 1, maxLength: 40 }),
     kind: fc.constantFrom("overwrite", "cut", "lose", "broken"),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(wrong, { minLength: 1, maxLength: 2 }), (corruptions) => {
       // Without the newest manifest, corruption at the end of the log looks like a torn write.
       const hit = corruptions.map(({ name }) => name);

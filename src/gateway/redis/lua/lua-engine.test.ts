@@ -233,7 +233,11 @@ test("lua: a long library call is suspended many times, and has the right result
     ],
   ] as const) {
     let suspensions = 0;
-    const limit = { check: (): undefined => void suspensions++ };
+    const limit = {
+      check: (): undefined => {
+        suspensions++;
+      },
+    };
     const host = { call: () => (suspensions = 0) };
     assert.equal(await run(`${setup} redis.call('x') return ${call}`, host, limit), expected, call);
     assert.ok(suspensions >= 3, `${call} was suspended ${suspensions} times`);
@@ -243,7 +247,12 @@ test("lua: a long library call is suspended many times, and has the right result
 test("lua: large scripts, arguments and replies are converted in steps", async (t) => {
   shortenSlices(t);
   let suspensions = 0;
-  const limit = { ...NO_LIMIT, check: (): undefined => void suspensions++ };
+  const limit = {
+    ...NO_LIMIT,
+    check: (): undefined => {
+      suspensions++;
+    },
+  };
   await engine.compile("large", Buffer.from(`local x ${"x = 1 ".repeat(1e5)}`), limit);
   assert.ok(suspensions >= 5);
   const call = (): RespReply => Array<number>(1e5).fill(1);

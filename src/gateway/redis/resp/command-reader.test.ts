@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { COMMAND_ARGS_MAX, type CommandLimits, CommandReader } from "./command-reader.ts";
 
@@ -76,13 +76,13 @@ test("command reader: stops at malformed input with the Redis error text", () =>
   }
 });
 
-test("command reader: returns the same commands however the input is chunked", () => {
+test("command reader: returns the same commands however the input is chunked", async () => {
   const arg = fc.uint8Array({ maxLength: 40 });
   const command = fc.oneof(
     fc.array(arg, { minLength: 1, maxLength: 5 }).map(encode),
     fc.constantFrom("PING\r\n", "\r\n", 'SET k "a b"\n', "*0\r\n", "*x\r\n", "*1\r\n$1\r\nabc"),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(command, { maxLength: 6 }),
       fc.array(fc.nat(), { maxLength: 12 }),
@@ -95,12 +95,12 @@ test("command reader: returns the same commands however the input is chunked", (
   );
 });
 
-test("command reader: survives random input and does not allocate for a huge declared length", () => {
+test("command reader: survives random input and does not allocate for a huge declared length", async () => {
   const piece = fc.oneof(
     fc.uint8Array({ maxLength: 30 }).map((bytes) => bytesToBinary(bytes)),
     fc.constantFrom("*", "$", "\r\n", "*3\r\n", "$5\r\n", "-1", "999999999\r\n", '"', "'", "\\x"),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(piece, { maxLength: 20 }),
       fc.array(fc.nat(), { maxLength: 6 }),

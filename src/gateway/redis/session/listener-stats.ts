@@ -67,7 +67,10 @@ export class ListenerStats {
     if (stats === undefined) {
       this.commands.set(command, (stats = { calls: 0, ms: 0, rejected: 0, failed: 0 }));
     }
-    if (code !== undefined && REJECTIONS.has(code)) return void stats.rejected++;
+    if (code !== undefined && REJECTIONS.has(code)) {
+      stats.rejected++;
+      return;
+    }
     stats.calls++;
     stats.ms += ms;
     if (code !== undefined) stats.failed++;

@@ -13,7 +13,7 @@
 import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { SyncKind } from "../../../core/storage/engine.ts";
-import { importOptional, MissingPackageError, specifierForThread } from "../../optional-package.ts";
+import { importOptional, specifierForThread } from "../../optional-package.ts";
 import { asBuffer, type GetRangeOptions, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineEntry, StorageEngine } from "./storage-engine.ts";
 
@@ -24,7 +24,7 @@ export interface RocksDbOptions {
   readonly memoryBytes: number;
 }
 
-/** The part of the package that is used. It cannot be installed on Node.js 20, types included. */
+/** The part of the package that is used. It is optional, so the build must not need its types. */
 interface RocksDbPackage {
   readonly RocksDatabase: {
     config(options: object): void;
@@ -202,11 +202,6 @@ function batchedGets(database: RocksDatabase): NonNullable<EngineDatabase["getLa
 }
 
 async function loadPackage(): Promise<RocksDbPackage> {
-  const [major, minor] = process.versions.node.split(".").map(Number) as [number, number];
-  if (major < 24 && (major !== 22 || minor < 18)) {
-    const problem = `needs Node.js 22.18 or later, or 24, and this is ${process.versions.node}`;
-    throw new MissingPackageError(PACKAGE, undefined, `it ${problem}; upgrade Node.js`);
-  }
   // The package finds the C library in a diagnostic report. By default, a report looks up the name
   // of every open socket, which blocks the process for seconds if DNS does not respond.
   const report = process.report as typeof process.report & { excludeNetwork: boolean };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { hash32OfString } from "../../../core/base/hashes/hash.ts";
 import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 import { DISK_FAULTS } from "./disk-faults.ts";
@@ -97,7 +97,7 @@ class Model {
   }
 }
 
-test("disk model: synced data survives any sequence of operations until it is removed", () => {
+test("disk model: synced data survives any sequence of operations until it is removed", async () => {
   let checked = 0;
   const property = fc.property(
     fc.nat(),
@@ -110,7 +110,7 @@ test("disk model: synced data survives any sequence of operations until it is re
       }
     },
   );
-  fc.assert(property, { numRuns: scaled(500) });
+  await fc.assert(property, { numRuns: scaled(500) });
   assert.ok(checked > 100_000, `${checked} bytes were compared`);
 });
 

@@ -299,7 +299,10 @@ export class Workload {
   }
 
   async #writeItems(items: readonly BatchItem<string>[]): Promise<void> {
-    if (this.#random.chance(0.75)) return void (await this.#plain.atomicBatch(items));
+    if (this.#random.chance(0.75)) {
+      await this.#plain.atomicBatch(items);
+      return;
+    }
     await this.#plain.batch(items).catch((error: unknown) => {
       // The other items may have been stored.
       throw GrammeError.is(error) ? new OperationFailed("OUTCOME_UNKNOWN", error.message) : error;

@@ -114,7 +114,10 @@ class ExpiryChecker extends BaseChecker {
     const coordinator = read.receipt?.coordinator;
     const startMs = coordinator === undefined ? undefined : wallTimes?.get(coordinator);
     if (wallTimes === undefined || coordinator === undefined) return;
-    if (startMs === undefined) return void this.skipped++;
+    if (startMs === undefined) {
+      this.skipped++;
+      return;
+    }
     // A node follows a clock that was set back only at its next timer.
     const wallMs = Math.min(startMs, this.run.wallMs(coordinator));
     this.checked++;

@@ -101,7 +101,9 @@ class StoredEvidence {
         if (losesDurableData(kind)) this.lostNodes.add(node);
       },
       onCrash: (node) => this.#forgetUnsynced(node),
-      onFault: (kind, node) => void (DAMAGE.test(kind) && this.lostNodes.add(node!)),
+      onFault: (kind, node) => {
+        if (DAMAGE.test(kind)) this.lostNodes.add(node!);
+      },
       onEvent: (_node, { kind }) => {
         if (kind !== "layout-adopted") return;
         this.#addOwnerLists();

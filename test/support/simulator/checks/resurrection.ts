@@ -181,7 +181,10 @@ class ResurrectionChecker extends BaseChecker {
 
   #onRead(read: HistoryEntry): void {
     if (read.status !== "ok") return;
-    if (this.#losses.anyLossSince(read)) return void this.skipped++;
+    if (this.#losses.anyLossSince(read)) {
+      this.skipped++;
+      return;
+    }
     this.#readAtMs.set(read, this.#inherited.wallMs);
     for (const seen of this.#seen.add(read)) {
       this.checked++;

@@ -107,7 +107,10 @@ class SessionsChecker extends BaseChecker {
     if (entry.session) this.#onSessionRead(entry, expected.sessions);
     if (hintedCount(entry) > 0) return;
     if (!isLost) this.#expect(entry, expected.writes, "the client's own write");
-    if (this.#losses.anyLossSince(entry)) return void this.skipped++;
+    if (this.#losses.anyLossSince(entry)) {
+      this.skipped++;
+      return;
+    }
     const { epoch } = entry.receipt!;
     const holders = replicasStored(this.run, entry);
     if (epoch === expected.readsEpoch) {
@@ -119,7 +122,10 @@ class SessionsChecker extends BaseChecker {
 
   /** A session read always has a quorum of primary replicas, even if fallbacks also responded. */
   #onSessionRead(entry: HistoryEntry, expected: CausalContext): void {
-    if (this.#losses.anyLossSince(entry)) return void this.skipped++;
+    if (this.#losses.anyLossSince(entry)) {
+      this.skipped++;
+      return;
+    }
     this.#expect(entry, expected, "the result of an earlier session read");
     const since = { losses: this.#losses.anyLosses(entry.key), epoch: ANY_EPOCH };
     // Only a majority has to store the result, even if more replicas were read.

@@ -142,7 +142,7 @@ function* deadLetters({ history, jobs }: Model): Cases {
       (error === HANDLER_ERROR ? failed > 0 : QUEUE_ERRORS.test(error));
     yield (
       isAllowed ||
-        `${name} is a dead letter with ${failures} failures, ${failed} of its handler: ${error}`
+      `${name} is a dead letter with ${failures} failures, ${failed} of its handler: ${error}`
     );
   }
 }
@@ -153,7 +153,7 @@ function* uncommittedJobs({ jobs }: Model): Cases {
     if (isCommitted !== false) continue;
     yield (
       (attempts.length === 0 && commitIndex < 0) ||
-        `${name} has taken effect, although its enqueue has not committed (outcome: ${outcome})`
+      `${name} has taken effect, although its enqueue has not committed (outcome: ${outcome})`
     );
   }
 }
@@ -186,7 +186,7 @@ function* earlyJobs({ history, jobs }: Model): Cases {
     const earlyMs = (job?.dueAt ?? occurrenceTime(name)!) - startedAt;
     yield (
       earlyMs <= clockErrorMs(history) ||
-        `${name} has started ${earlyMs} ms early, at ${format(startedAt)}`
+      `${name} has started ${earlyMs} ms early, at ${format(startedAt)}`
     );
   }
 }
@@ -205,7 +205,7 @@ function* jobOrder({ history, jobs }: Model): Cases {
         second.completionIndex < 0 || first.completionIndex < second.completionIndex;
       yield (
         (startsInOrder && completesInOrder) ||
-          `${first.name} was committed before ${second.name}, but has run after it`
+        `${first.name} was committed before ${second.name}, but has run after it`
       );
     }
   }
@@ -224,8 +224,8 @@ function* exclusiveLeases({ history }: Model): Cases {
       const isOtherLease = first.number < second.number || first.name !== second.name;
       yield (
         overlapMs <= (isOtherLease ? clockErrorMs(history) : 0) ||
-          `${second.name} has started at ${format(second.startedAt)}, ` +
-            `while an attempt at ${first.name} had ${overlapMs} ms left`
+        `${second.name} has started at ${format(second.startedAt)}, ` +
+          `while an attempt at ${first.name} had ${overlapMs} ms left`
       );
     }
   }
@@ -240,7 +240,7 @@ function* completions({ history, jobs }: Model): Cases {
   for (const [tenant, { completed, counter }] of history.data) {
     yield (
       counter === completed.length ||
-        `${tenant} has ${completed.length} completions, but its counter is ${counter}`
+      `${tenant} has ${completed.length} completions, but its counter is ${counter}`
     );
     const names = completed.map((index) => history.attempts[index]!.name);
     for (const [at, name] of names.entries()) {
@@ -251,7 +251,7 @@ function* completions({ history, jobs }: Model): Cases {
     if (end !== "completed") continue;
     yield (
       history.data.get(tenant)!.completed.includes(index) ||
-        `a completion of ${name} was acknowledged, but its writes are missing`
+      `a completion of ${name} was acknowledged, but its writes are missing`
     );
   }
   for (const { name, rivals, cancels, completionIndex } of jobs) {
@@ -321,7 +321,7 @@ function* promptJobs({ history, jobs }: Model): Cases {
       );
       yield (
         startedAt <= readyAt + PROMPT_MS ||
-          `${job.name} could start at ${format(readyAt)}, but has waited until ${format(startedAt)}`
+        `${job.name} could start at ${format(readyAt)}, but has waited until ${format(startedAt)}`
       );
     }
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { fairShares } from "./fair-shares.ts";
 import type { LayoutNode } from "../layout.ts";
 import { nodeId } from "../../node-id.ts";
@@ -59,14 +59,14 @@ test("fair shares: the rounding remainder stays with its current owners", () => 
   assert.deepEqual(shares(members, 256, 3), [153, 153, 154, 154, 154]);
 });
 
-test("fair shares: sum exactly, respect all limits, and cannot be improved by a move", () => {
+test("fair shares: sum exactly, respect all limits, and cannot be improved by a move", async () => {
   const member = fc.record({
     weight: fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 20 }), fc.constant(1_000_000)),
     zone: fc.constantFrom("a", "b", "c", "d"),
     owned: fc.nat(64),
   });
   const members = fc.array(member, { minLength: 1, maxLength: 12 });
-  fc.assert(
+  await fc.assert(
     fc.property(members, fc.constantFrom(16, 64), fc.integer({ min: 1, max: 7 }), assertFair),
     { numRuns: scaled(2000) },
   );

@@ -127,7 +127,9 @@ class AtomicBatchesChecker extends BaseChecker {
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onHint: (node) => this.#checkStored(node),
-      onCrash: () => void this.#crashes++,
+      onCrash: () => {
+        this.#crashes++;
+      },
       onRange: (read, result) => {
         if (result !== undefined) this.#checkPage(read, result);
       },

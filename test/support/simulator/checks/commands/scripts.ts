@@ -152,7 +152,9 @@ class IsolationChecker extends TallyChecker {
   constructor(run: RunView) {
     super(run);
     this.observe({
-      onRejected: (node, { key }) => void (key.endsWith(COUNTER) && this.#fullNodes.add(node)),
+      onRejected: (node, { key }) => {
+        if (key.endsWith(COUNTER)) this.#fullNodes.add(node);
+      },
     });
   }
 

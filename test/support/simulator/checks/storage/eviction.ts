@@ -43,7 +43,10 @@ class EvictionChecker extends BaseChecker {
     this.observe({
       onEvent: (node, event, at) => {
         if (event.kind !== "key-evicted") return;
-        if (event.context === undefined) return void this.skipped++;
+        if (event.context === undefined) {
+          this.skipped++;
+          return;
+        }
         this.#onEvicted({ node, key: event.key, context: event.context, at });
       },
       onPersist: (node, writes, token) => this.#onPersist(node, writes, token),

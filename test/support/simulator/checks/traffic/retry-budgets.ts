@@ -40,7 +40,9 @@ class RetryBudgetsChecker extends BaseChecker {
     super(run);
     this.#boots = run.nodes.length;
     this.observe({
-      onRestart: () => void this.#boots++,
+      onRestart: () => {
+        this.#boots++;
+      },
       onRangeInvoke: (entry) => void this.#ranges.push(entry),
       onSend: (from, _to, message) => {
         if (message.kind === "read" || message.kind === "range-read") {
