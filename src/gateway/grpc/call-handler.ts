@@ -129,7 +129,7 @@ export class GrpcCallHandler {
       try {
         (isAnonymous ? anonymousHandler : authenticatedHandler)(request, response);
       } catch {
-        // Connect throws if it cannot build a URL from the request's host, or convert its headers.
+        // Connect throws if it cannot convert the request's headers.
         response.writeHead(BAD_REQUEST);
         response.end();
       }

@@ -302,13 +302,13 @@ test("grpc: a disconnect in the middle of a request is not reported as a bug", a
   assert.deepEqual(bugs, []);
 });
 
-test("grpc: a request without a valid host is rejected", async (t) => {
+test("grpc: a request with an invalid host is rejected", async (t) => {
   const [host, port] = gateway.address.split(":");
   const socket = dial(Number(port), host);
   const session = dialHttp2(`http://${gateway.address}`);
   const signal = AbortSignal.timeout(10_000);
   t.after(() => [socket, session].forEach((each) => each.destroy()));
-  socket.write("POST /gramme.v1.KV/Get HTTP/1.0\r\n\r\n");
+  socket.write("POST /gramme.v1.KV/Get HTTP/1.0\r\nHost: 127.0.0.1:99999\r\n\r\n");
   const [response] = (await once(socket, "data", { signal })) as [Buffer];
   assert.match(response.toString(), /^HTTP\/1.1 400 /);
   const stream = session.request({ ":path": "/gramme.v1.KV/Scan", ":authority": "a:99999" });
