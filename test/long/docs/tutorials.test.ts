@@ -189,7 +189,7 @@ for (const page of ["README.md", ...TUTORIALS]) {
       else await sandbox.run(page === NPX_PAGE ? step : withoutNpx(step));
     }
     for (const { name } of files) {
-      const command = `node ${name.replace(/\.ts$/, ".js")}`;
+      const command = `node ${name}`;
       const isRun = steps.some((step) => step.kind === "command" && step.command === command);
       const isImported = files.some(({ source }) => source.includes(`from "./${name}"`));
       assert.ok(isRun || isImported, `the page never runs ${name}`);
@@ -228,9 +228,7 @@ test("output must match exactly, except for wildcards and spacing", () => {
 
 /** The pages assume the pace of a reader, so a pause replaces the startup time of npx. */
 function withoutNpx(step: CommandStep): CommandStep {
-  const command = step.command
-    .replaceAll("npx gramme ", "dist/bin/gramme.js ")
-    .replaceAll("npx tsc ", "node_modules/.bin/tsc ");
+  const command = step.command.replaceAll("npx gramme ", "dist/bin/gramme.js ");
   return command === step.command ? step : { ...step, command: `sleep 1; ${command}` };
 }
 
