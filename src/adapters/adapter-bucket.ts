@@ -1,7 +1,6 @@
 /** The parts that all adapters share: selecting their bucket, reading, and converting TTLs. */
 import type { Bucket } from "../client/api/buckets/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
-import { invalidOption } from "../client/request/call-options.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import { TTL_MS_MAX } from "../core/protocol/requests.ts";
 
@@ -48,11 +47,4 @@ export async function putWithTtl<V>(
 /** Rounds a TTL up, and limits it to the range that Gramme accepts. */
 export function clampTtl(ttlMs: number): number {
   return Math.min(Math.max(1, Math.ceil(ttlMs)), TTL_MS_MAX);
-}
-
-/** Converts a TTL of Keyv or unstorage to milliseconds. In both, 0 and undefined mean no expiry. */
-export function toTtlMs(ttl: unknown, unitMs: number): number {
-  if (ttl === undefined || ttl === 0) return Infinity;
-  if (typeof ttl !== "number" || Number.isNaN(ttl)) throw invalidOption("ttl", "a number", ttl);
-  return ttl * unitMs;
 }

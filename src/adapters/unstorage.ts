@@ -4,7 +4,7 @@ import type { Buckets } from "../client/api/buckets.ts";
 import { checkNames, invalidOption } from "../client/request/call-options.ts";
 import { bytes, encodeWith, text } from "../client/request/codec.ts";
 import { toFullKey } from "../client/request/user-key.ts";
-import { getPlainValue, putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
+import { getPlainValue, putWithTtl, selectBucket } from "./adapter-bucket.ts";
 
 /** Options of the driver, and of a single write, which takes precedence. */
 export interface GrammeDriverOptions {
@@ -49,10 +49,10 @@ export function grammeDriver(
   options: GrammeDriverOptions = {},
 ): GrammeDriver {
   checkNames("grammeDriver", options, OPTION_NAMES);
-  if (toTtlMs(options.ttl, SECOND_MS) < 0) throw invalidOption("ttl", "at least 0", options.ttl);
+  if (toTtlMs(options.ttl) < 0) throw invalidOption("ttl", "at least 0", options.ttl);
   const bucket = selectBucket(target, (store) => store.bucket("unstorage", bytes));
   const set = async (key: string, value: unknown, write?: GrammeDriverOptions): Promise<void> => {
-    const ttlMs = toTtlMs(write?.ttl ?? options.ttl, SECOND_MS);
+    const ttlMs = toTtlMs(write?.ttl ?? options.ttl);
     await putWithTtl(bucket, key, toBytes(value, toFullKey(bucket.name, key)), ttlMs);
   };
   return {
@@ -91,4 +91,11 @@ function toBytes(value: unknown, key: string): Uint8Array {
   if (value instanceof ArrayBuffer) return new Uint8Array(value);
   if (!ArrayBuffer.isView(value)) return encodeWith(bytes, value as Uint8Array, key);
   return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+}
+
+/** Converts a TTL of unstorage to milliseconds. Both 0 and undefined mean no expiry. */
+function toTtlMs(ttl: unknown): number {
+  if (ttl === undefined || ttl === 0) return Infinity;
+  if (typeof ttl !== "number" || Number.isNaN(ttl)) throw invalidOption("ttl", "a number", ttl);
+  return ttl * SECOND_MS;
 }

@@ -8,9 +8,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import type { Keyv, KeyvStoreAdapter } from "keyv";
+import type { Keyv, KeyvStorageAdapter } from "keyv";
 
-type Suite = (vitest: object, keyv: typeof Keyv, createStore: () => KeyvStoreAdapter) => void;
+type Suite = (vitest: object, keyv: typeof Keyv, createStore: () => KeyvStorageAdapter) => void;
 
 const { devDependencies } = JSON.parse(readFileSync("package.json", "utf8")) as {
   readonly devDependencies: { readonly keyv: string };
@@ -18,7 +18,7 @@ const { devDependencies } = JSON.parse(readFileSync("package.json", "utf8")) as 
 const SUITE = "@keyv/test-suite@2.1.2";
 const IMPORTS = [
   `keyv@${devDependencies.keyv}`,
-  "bignumber.js@9.3.1",
+  "bignumber.js@11.2.0",
   "json-bigint@1.0.0",
   "timekeeper@2.3.1",
 ];

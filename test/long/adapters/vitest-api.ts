@@ -24,14 +24,17 @@ function createContext(): { readonly expect: unknown; readonly verify: () => voi
   return { expect, verify: () => assert.equal(count, expectedCount ?? count) };
 }
 
-export const vitestApi: object = {
-  beforeEach,
-  afterEach,
-  it: (name: string, body: (context: object) => unknown): void => {
-    void it(name, async () => {
-      const context = createContext();
-      await body(context);
-      context.verify();
-    });
-  },
-};
+/** `expectedFailures` has the tests that must fail, by name, each with the reason. */
+export function vitestApi(expectedFailures: Readonly<Record<string, string>>): object {
+  return {
+    beforeEach,
+    afterEach,
+    it: (name: string, body: (context: object) => unknown): void => {
+      void it(name, { expectFailure: expectedFailures[name] }, async () => {
+        const context = createContext();
+        await body(context);
+        context.verify();
+      });
+    },
+  };
+}

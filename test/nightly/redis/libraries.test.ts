@@ -112,7 +112,9 @@ async function cache(isClusterAware: boolean): Promise<void> {
   const store = new KeyvRedis(isClusterAware ? roots : url);
   const keyv = new Keyv({ store, namespace: "cache" });
   try {
-    const cached = createCache({ stores: [keyv], ttl: 100_000 });
+    // cache-manager declares its stores with the class of Keyv 5, but calls only methods that
+    // Keyv 6 has too.
+    const cached = createCache({ stores: [keyv as never], ttl: 100_000 });
     assert.equal(await cached.wrap("once", () => 1), 1);
     assert.equal(await cached.wrap("once", () => 2), 1);
     await cached.mset(KEYS.map((key) => ({ key, value: key })));
