@@ -17,8 +17,8 @@ describe("the npm package with other tools", () => {
   const { platform, arch } = process;
   installForSuite({
     "bun-binary": `npm:@oven/bun-${platform}-${arch === "arm64" ? "aarch64" : arch}@1.5.0`,
-    "deno-binary": `npm:@deno/${platform}-${arch}${platform === "linux" ? "-glibc" : ""}@2.9.6`,
-    "@arethetypeswrong/cli": "0.18.5",
+    "deno-binary": `npm:@deno/${platform}-${arch}${platform === "linux" ? "-glibc" : ""}@2.9.10`,
+    "@arethetypeswrong/cli": "0.18.6",
     esbuild: "0.28.2",
     publint: "0.3.25",
   });
