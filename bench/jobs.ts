@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { Queue, Worker } from "bullmq";
 import { connect, type Queue as GrammeQueue, type Store } from "#src/client/index.ts";
 import { mapConcurrent } from "#src/client/request/map-concurrent.ts";
@@ -48,7 +49,7 @@ const DAY_MS = 86_400_000;
 
 /**
  * With `profileDir`, one more round of each kind runs under the profiler and is not counted.
- * `baseline` is another built checkout, on which BullMQ is measured in the same rounds.
+ * `baseline` is another built checkout, whose client and nodes are measured in the same rounds.
  */
 export async function benchJobs(
   rounds: number,
@@ -60,11 +61,9 @@ export async function benchJobs(
   const old = baseline === undefined ? undefined : await startGrammeRedis({ checkout: baseline });
   const redis = await startRedis(dir, false);
   const [db, fullDb] = [await connect(gramme.addresses), await connect(full.addresses)];
-  const grouped = db.group("jobs").queue("grouped");
-  const [sharded, ordered] = [
-    db.queue("sharded"),
-    db.group("jobs").queue("ordered", undefined, { ordered: true }),
-  ];
+  const { grouped, sharded, ordered } = queuesOf(db);
+  const oldDb = old && (await connectWith(baseline!, old.addresses));
+  const oldQueues = oldDb ? Object.entries(queuesOf(oldDb)) : [];
   const crowded = fullDb.group("jobs").queue("crowded");
   const bullOn = (store: RedisStore) => (round: number) => runBull(store, `{jobs${round}}`, round);
   const contenders = new Map<string, (round: number) => Promise<Result>>([
@@ -73,6 +72,9 @@ export async function benchJobs(
     ["The same, with 1,000,000 delayed jobs", () => runQueue(full, crowded)],
     ["The same, ordered", () => runQueue(gramme, ordered)],
     ["Sharded queue", () => runQueue(gramme, sharded)],
+    ...oldQueues.map(
+      ([name, queue]) => [`The baseline, ${name}`, () => runQueue(old!, queue)] as const,
+    ),
     ["BullMQ on Gramme", bullOn(gramme)],
     ...(old ? [["BullMQ on the baseline", bullOn(old)] as const] : []),
     ["BullMQ on Redis", bullOn(redis)],
@@ -102,10 +104,24 @@ export async function benchJobs(
     }));
     return { cells, latenessMs };
   } finally {
-    await Promise.all([db.close(), fullDb.close()]);
+    await Promise.all([db.close(), fullDb.close(), oldDb?.close()]);
     await Promise.all([gramme, full, old, redis].map(async (store) => store?.stop()));
     rmSync(dir, { recursive: true });
   }
+}
+
+function queuesOf(db: Store): Record<"grouped" | "sharded" | "ordered", GrammeQueue<unknown>> {
+  return {
+    grouped: db.group("jobs").queue("grouped"),
+    sharded: db.queue("sharded"),
+    ordered: db.group("jobs").queue("ordered", undefined, { ordered: true }),
+  };
+}
+
+/** Half of a queue's work is in the client, so the baseline needs its own. */
+async function connectWith(checkout: string, addresses: readonly string[]): Promise<Store> {
+  const url = pathToFileURL(join(checkout, "dist/client/index.js")).href;
+  return ((await import(url)) as { connect: typeof connect }).connect(addresses);
 }
 
 export function formatJobs({ cells, latenessMs }: JobsReport): string {

@@ -14,6 +14,7 @@ const HEADERS: Readonly<Record<JobState, string>> = {
   waiting: "Waiting",
   ready: "Ready",
   running: "Running",
+  stopping: "Stopping",
   dead: "Dead letters",
   scheduled: "Schedules",
 };

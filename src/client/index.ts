@@ -102,9 +102,11 @@ export type {
   IndexDefinitions,
 } from "../core/model/buckets/index-definition.ts";
 export type { ChangeJob, ConsumeOptions, HandledChange } from "./api/handlers/handler-contract.ts";
+export { JobError, type JobErrorOptions } from "./api/queues/job-error.ts";
 export type { Queue } from "./api/queues/queue.ts";
 export type {
   EnqueueOptions,
+  FinalFailure,
   Job,
   JobFailure,
   JobInfo,

@@ -98,6 +98,7 @@ export const BUCKET_SETTINGS_CHANGE: RuleSchema<BucketSettingsChange> = v.strict
   ttlMs: v.nullish(COUNT),
   maxBytes: v.nullish(COUNT),
   maxKeys: v.nullish(COUNT),
+  tenantLimit: v.nullish(COUNT),
   policy: v.nullish(v.picklist(LIMIT_POLICIES)),
   journal: v.nullish(v.strictObject({ retentionMs: COUNT, maxBytes: v.exactOptional(COUNT) })),
   indexes: v.nullish(

@@ -16,6 +16,14 @@ const TRANSACTION_TESTS = ["test/quick/transactions/"];
 export const TARGETS: readonly Target[] = [
   {
     sources: [
+      "src/client/api/queues/job-failure.ts",
+      "src/client/api/queues/job-order.ts",
+      "src/core/commands/job",
+    ],
+    tests: ["test/quick/rules/queue-"],
+  },
+  {
+    sources: [
       "src/client/remote/request-table.ts",
       "src/client/request/call-runs.ts",
       "src/client/request/call.ts",

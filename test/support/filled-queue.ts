@@ -1,6 +1,7 @@
 /** Fills a queue with jobs in every state. */
 import type { Queue, Store } from "gramme";
 import { eventually } from "./eventually.ts";
+import { storeJobs } from "./job-records.ts";
 import assert from "node:assert/strict";
 
 export const FILLED_COUNTS = {
@@ -8,6 +9,7 @@ export const FILLED_COUNTS = {
   waiting: 3,
   ready: 1,
   running: 1,
+  stopping: 0,
   dead: 1,
   scheduled: 1,
 };
@@ -23,10 +25,13 @@ export async function fillQueue(db: Store, name: string, group?: string): Promis
   await queue.enqueue(["delayed", 1], "delayed", { delayMs: 3_600_000 });
   await queue.enqueue(["ready", 1], "ready");
   // This is what a worker leaves behind when its process ends.
-  const running = { state: "running", at: Date.now() + 1_000, claim: "c", value: "running" };
-  await db.bucket(name).put(["running", 1], running);
-  const ordered = place.queue<string>(name, undefined, { ordered: true });
-  for (const id of [3, 1, 2]) await ordered.enqueue(["ada", id], `ada ${id}`);
+  const running = { state: "running", at: Date.now() + 1_000, claim: "c" } as const;
+  await storeJobs(db, name, [[["running", 1], { ...running, isStarted: true, value: "running" }]]);
+  await db.bucket(name).configure({ tenantLimit: 1 });
+  await eventually("the limit", async () =>
+    assert.equal(db.bucket(name).settings()?.tenantLimit, 1),
+  );
+  for (const id of [3, 1, 2]) await queue.enqueue(["ada", id], `ada ${id}`);
   await queue.schedule("digest", "0 0 1 1 *", "digest");
   return queue;
 }

@@ -3,7 +3,8 @@
  * only if its tenant's list has an entry for it, and a worker removes each entry that has no job. A
  * list is therefore restored after all jobs, keeps the entries of newer jobs, and gets a trigger.
  */
-import { internalKey, isInternal, triggerItem } from "../../client/api/queues/job-record.ts";
+import { internalKey, triggerItem } from "../../client/api/queues/job-writes.ts";
+import { isInternalKey } from "../../core/commands/job-record.ts";
 import { callOf } from "../../core/commands/command.ts";
 import { LPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
 import { isQueue } from "../../core/model/buckets/index-definition.ts";
@@ -25,7 +26,7 @@ export class JobOrderRestore {
   }
 
   is(name: "order" | "trigger", key: Key): boolean {
-    return this.#queues.has(bucketOf(key)) && isInternal(key) && key === internalKey(key, name);
+    return this.#queues.has(bucketOf(key)) && isInternalKey(key) && key === internalKey(key, name);
   }
 
   /** Only an exact restore may replace a list, because only it removes the newer jobs. */

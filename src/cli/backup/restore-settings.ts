@@ -100,9 +100,10 @@ function withPresentSharding(
 
 /** A bucket that has keys cannot become a queue, so a queue needs its index first. */
 function neededByKeys(settings: BucketSettings): BucketSettings {
-  const { kind, conflicts, group, sharded, r, w, quorums } = settings;
+  const { kind, conflicts, group, sharded, r, w, quorums, tenantLimit } = settings;
   const indexes = isQueue(settings) ? QUEUE_INDEXES : undefined;
-  return changedSettings({}, { kind, conflicts, group, sharded, r, w, quorums, indexes });
+  const needed = { kind, conflicts, group, sharded, r, w, quorums, indexes, tenantLimit };
+  return changedSettings({}, needed);
 }
 
 function isSame(one: BucketSettings, other: BucketSettings): boolean {

@@ -15,6 +15,7 @@ import {
   QUORUM_KINDS,
   removalOf,
   SETTING_NAMES,
+  TENANT_LIMIT_MAX,
   withDefaults,
 } from "../../core/model/buckets/catalogue.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE } from "../../server/config/quantity.ts";
@@ -65,6 +66,7 @@ const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
   journal: "journal",
   indexes: "indexes",
   database: "database",
+  tenantLimit: "tenant-limit",
 };
 
 export function defineBucket(command: Command): void {
@@ -165,6 +167,11 @@ function defineSet(command: Command): void {
       "--database <number>",
       "the Redis database that this bucket holds",
       integerIn(0, DATABASES - 1),
+    )
+    .option(
+      "--tenant-limit <count>",
+      "the most jobs of one tenant that a queue runs at once",
+      integerIn(1, TENANT_LIMIT_MAX),
     );
   addExamples(command, [
     ["gramme bucket set carts --kind dynamo --conflicts siblings", "keep concurrent puts"],
@@ -191,6 +198,7 @@ async function setBucket(bucket: string, flags: SetFlags): Promise<void> {
     policy,
     journal: journalOf(flags),
     database: flags.database,
+    tenantLimit: flags.tenantLimit,
   };
   if (Object.values(change).every((value) => value === undefined)) {
     const remedy = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";

@@ -71,7 +71,7 @@ function defineStats(command: Command): void {
       const all: [name: string, stats: QueueStats][] = [];
       for (const queue of queues) {
         try {
-          all.push([queue.name, await new QueueClient(queue, false).stats()]);
+          all.push([queue.name, await new QueueClient(queue).stats()]);
         } catch (error) {
           if (name !== undefined || !GrammeError.is(error, "FORBIDDEN")) throw error;
           printStderr(`warning: queue ${queue.name} is omitted, because the token may not read it`);
@@ -103,7 +103,7 @@ function defineList(command: Command): void {
   command.action((name: string, flags: ListFlags) => {
     return withQueues(flags, name, async ([queue]) => {
       let count = 0;
-      for await (const job of new QueueClient(queue!, false).list(flags.state)) {
+      for await (const job of new QueueClient(queue!).list(flags.state)) {
         await write((flags.json ? jsonLineOfJob : lineOfJob)(job as JobInfo<Uint8Array>));
         if (++count === flags.limit) break;
       }
@@ -137,7 +137,7 @@ function defineChange(command: Command, result: "replayed" | "canceled"): void {
     }
     const key = text === undefined ? undefined : parseKey(text, flags);
     return withQueues(flags, name, async ([access]) => {
-      const queue = new QueueClient(access!, false);
+      const queue = new QueueClient(access!);
       const change = (each: JobInfo<unknown>["key"], state?: JobState): Promise<boolean> =>
         result === "replayed" ? queue.replay(each) : queue.cancel(each, state);
       let count = 0;
@@ -150,6 +150,7 @@ function defineChange(command: Command, result: "replayed" | "canceled"): void {
           if (await change(letter.key, "dead")) count++;
         }
       } else if (await change(key)) count++;
+      else if (result === "canceled" && (await change(key, "dead"))) count++;
       else {
         const missing = result === "replayed" ? "dead letter" : "job";
         throw new CommandError(EXIT.notFound, `queue ${name} has no ${missing} with this key`);

@@ -2,7 +2,16 @@
  * The signatures of the internal commands, and of the Redis commands that the TypeScript client
  * sends. Clients load this module, so it must not import the implementation of any command.
  */
-import { blob, bool, optional, struct, oneOf, varint, type WireField } from "../codec/schema.ts";
+import {
+  binary,
+  blob,
+  bool,
+  optional,
+  struct,
+  oneOf,
+  varint,
+  type WireField,
+} from "../codec/schema.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
 import { partsBytes, type Part } from "../model/crdt/part.ts";
 import {
@@ -179,6 +188,68 @@ export const CLEAR_SIGNATURE: CommandSignature<undefined, boolean> = {
   input: NOTHING,
   reply: bool,
   replacement: () => null,
+};
+
+/** See `JobRecord` and `JobTime` for the fields. */
+export interface NewJob {
+  readonly id: string;
+  readonly value: Uint8Array;
+  readonly tenant: number | undefined;
+  readonly entryId: string | undefined;
+  readonly priority: number;
+  readonly delayMs: number;
+  readonly at: number | undefined;
+}
+
+export interface JobCondition {
+  /** A JSON object with the fields that the stored job must have. */
+  readonly expected: Uint8Array;
+  /** Whether the command fails otherwise, and so refuses its whole atomic batch. */
+  readonly isRequired: boolean;
+}
+
+const JOB_ID = binary(64);
+
+export const ENQUEUE_SIGNATURE: CommandSignature<NewJob, undefined> = {
+  name: "internal|enqueue",
+  effect: "write",
+  input: struct({
+    id: JOB_ID,
+    value: blob,
+    tenant: optional(varint),
+    entryId: optional(JOB_ID),
+    priority: varint,
+    delayMs: DOUBLE,
+    at: optional(DOUBLE),
+  }),
+  reply: NOTHING,
+  inputSize: ({ value }) => ({ parts: 1, bytes: value.length }),
+};
+
+export const UPDATE_JOB_SIGNATURE: CommandSignature<
+  JobCondition & { readonly change: Uint8Array },
+  number | undefined
+> = {
+  name: "internal|update-job",
+  effect: "write",
+  input: struct({ expected: blob, isRequired: bool, change: blob }),
+  reply: optional(DOUBLE),
+  inputSize: ({ expected, change }) => ({ parts: 1, bytes: expected.length + change.length }),
+};
+
+export const END_JOB_SIGNATURE: CommandSignature<JobCondition, boolean> = {
+  name: "internal|end-job",
+  effect: "remove",
+  input: struct({ expected: blob, isRequired: bool }),
+  reply: bool,
+  inputSize: ({ expected }) => ({ parts: 1, bytes: expected.length }),
+};
+
+export const CANCEL_JOB_SIGNATURE: CommandSignature<undefined, undefined> = {
+  name: "internal|cancel-job",
+  effect: "remove",
+  input: NOTHING,
+  reply: NOTHING,
 };
 
 export const CLEAR_IF_UNCHANGED_SIGNATURE: CommandSignature<
@@ -462,6 +533,10 @@ const INTERNAL_SIGNATURES = new Map<string, CommandSignature>(
     READ_RECORD_SIGNATURE,
     REPLACE_SIGNATURE,
     CLEAR_SIGNATURE,
+    ENQUEUE_SIGNATURE,
+    UPDATE_JOB_SIGNATURE,
+    END_JOB_SIGNATURE,
+    CANCEL_JOB_SIGNATURE,
     CLEAR_IF_UNCHANGED_SIGNATURE,
     CHECK_MARKER_SIGNATURE,
     SET_TTL_SIGNATURE,

@@ -2,6 +2,7 @@
 import { BIT_COMMANDS, MERGE_SKETCH } from "./bits.ts";
 import type { Command, RedisCommand, CommandCall } from "./command.ts";
 import { HASH_COMMANDS } from "./hashes.ts";
+import { JOB_COMMANDS } from "./jobs.ts";
 import { INTERNAL_KEY_COMMANDS, KEY_COMMANDS } from "./keys.ts";
 import { CLAIM, RELEASE } from "./list-claims.ts";
 import { LIST_COMMANDS } from "./lists.ts";
@@ -38,6 +39,7 @@ export const ALL_COMMANDS: readonly Command[] = [
   ...Object.values(REDIS_COMMANDS).flat(),
   ...INTERNAL_KEY_COMMANDS,
   ...PART_COMMANDS,
+  ...JOB_COMMANDS,
   ADD,
   IMPORT_COUNTER,
   MERGE_SKETCH,

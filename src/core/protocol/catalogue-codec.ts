@@ -6,7 +6,7 @@
  *     bucket      name · kind, conflicts, r, w, quorums (u8)
  *                 · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
- *                 · the database plus 1 (u8) · group · sharded (u8)
+ *                 · the database plus 1 (u8) · group · sharded, tenantLimit (u8)
  *     group       0 (u8) if it is absent, 1 for false, or 2 and the name
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
@@ -71,6 +71,7 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     writer.u8(codeOf(BOOLEANS, group === undefined ? undefined : group !== false));
     if (group) writer.binary(group);
     writer.u8(Number(settings.sharded === true));
+    writer.u8(settings.tenantLimit ?? 0);
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -96,6 +97,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       database: readDatabase(reader),
       group: readChoice(reader, BOOLEANS) && readName(reader),
       sharded: readFlag(reader),
+      tenantLimit: reader.u8() || undefined,
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }

@@ -41,7 +41,20 @@ import type { AdmittedRequest } from "../quorum/operation.ts";
 import { closedBucket, type ReplicaSet, type ReplicaSets } from "../quorum/replica-set.ts";
 import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import { RequestTimer } from "../quorum/request-timer.ts";
+import { isInternalKey } from "../commands/job-record.ts";
+import {
+  ENQUEUE_SIGNATURE,
+  RESTORE_SIGNATURE,
+  UPDATE_JOB_SIGNATURE,
+} from "../commands/signatures.ts";
+import { isQueue } from "../model/buckets/index-definition.ts";
+import { addsData } from "../protocol/adds-data.ts";
+import { type AtomicItem, writtenItemsOf } from "../protocol/atomic-batch.ts";
 import type { Capacity } from "./capacity.ts";
+
+const JOB_WRITES: ReadonlySet<string> = new Set(
+  [ENQUEUE_SIGNATURE, UPDATE_JOB_SIGNATURE, RESTORE_SIGNATURE].map(({ name }) => name),
+);
 
 export interface AdmissionEnv extends CoordinatorEnv {
   readonly capacity: Capacity;
@@ -170,7 +183,28 @@ export function checkLimits(env: CoordinatorEnv, request: ClientRequest): Failed
     const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
     return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
   }
-  return checkOperation(env.layout(), request) ?? checkTtl(request) ?? checkLevels(request);
+  const layout = env.layout();
+  const problem = checkOperation(layout, request) ?? checkTtl(request) ?? checkLevels(request);
+  return problem ?? (layout.catalogue.hasQueues ? checkQueueWrite(layout, request) : undefined);
+}
+
+function checkQueueWrite(layout: Layout, write: ClientRequest | AtomicItem): Failed | undefined {
+  if (write.operation === "batch") {
+    for (const item of writtenItemsOf(write.body)) {
+      const failure = checkQueueWrite(layout, item);
+      if (failure !== undefined) return failure;
+    }
+    return undefined;
+  }
+  const { key } = write;
+  if (!addsData(write) || !isQueue(layout.catalogue.of(key))) return undefined;
+  const isOfQueue = write.operation === "mutate" && JOB_WRITES.has(write.body.command.name);
+  // Rule Q9: Any other write of a job's key would replace the job.
+  if (isOfQueue || isInternalKey(key)) return undefined;
+  const detail =
+    `bucket ${bucketOf(key)} is a queue, so only an enqueue can write its keys; ` +
+    "enqueue a job, or give the bucket and the queue different names";
+  return failed("INVALID_REQUEST", detail);
 }
 
 function contextOf(

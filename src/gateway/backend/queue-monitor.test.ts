@@ -23,7 +23,7 @@ test("a scrape never waits, and a slow reading causes a long pause", async (t) =
   assert.equal((await monitor.recent()).size, 1);
   now = 30_999;
   assert.equal((await monitor.recent()).size, 1);
-  assert.equal(list.mock.callCount(), 6);
+  assert.equal(list.mock.callCount(), 7);
   [now, fails] = [31_000, true];
   assert.equal(monitor.latest().size, 1);
   assert.equal((await monitor.recent()).size, 0);

@@ -128,7 +128,8 @@ export interface BucketChange {
 export function isQueueChange({ change, ifEmpty }: BucketChange, failure?: MoveFailure): boolean {
   const isOnly = (allowed: BucketSettingsChange): boolean =>
     JSON.stringify(change) === JSON.stringify(allowed);
-  if (typeof change.group !== "string") return isOnly({ indexes: QUEUE_INDEXES });
+  if (typeof change.group !== "string")
+    return isOnly({ indexes: QUEUE_INDEXES, tenantLimit: change.tenantLimit });
   if (failure?.reason === "has-keys" || failure?.reason === "slow") return false;
   return ifEmpty === true && isOnly({ group: change.group });
 }

@@ -43,7 +43,7 @@ test("backup: a new cluster has the jobs in every state, and runs them in order"
     for (const [name, group] of QUEUES) {
       const queue = (group === undefined ? db : db.group(group)).queue<string>(name);
       const { counts } = await queue.stats();
-      assert.deepEqual(counts, { ...FILLED_COUNTS, delayed: 2, scheduled: 2 });
+      assert.deepEqual(counts, { ...FILLED_COUNTS, waiting: 4, scheduled: 2 });
       assert.equal((await queue.get(["dead", 1]))?.error, "no such mailbox");
       await withWorker(queue, async (seen) => {
         const values = (): string[] => seen.map(({ value }) => value);

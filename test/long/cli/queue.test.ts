@@ -29,7 +29,7 @@ async function scrape(node: number): Promise<string> {
 test("queue: stats and list show the jobs", async () => {
   assert.equal(await output(), "there are no queues\n");
   await fillQueue(db, "mails", "main");
-  assert.match(await output(), /^mails +1 +3 +1 +1 +1 +1 +\d.* \["ready",1\]$/m);
+  assert.match(await output(), /^mails +1 +3 +1 +1 +0 +1 +1 +\d.* \["ready",1\]$/m);
   const { queues } = JSON.parse(await output("stats", "mails", "--json"));
   assert.deepEqual([queues[0].counts, queues[0].oldestDue.tuple], [FILLED_COUNTS, ["ready", 1]]);
   const line = /^\["dead",1\]\t20\S+Z\t1\t"no such mailbox"\t"dead"\n$/;
@@ -69,15 +69,14 @@ test("queue: replay and cancel take one key, or all dead letters", async () => {
 test("queue: --all-dead takes no later dead letter, and no job that was replayed", async (t) => {
   const queue = db.queue("late");
   await queue.enqueue("replayed", 1);
-  await db.bucket("late").put("later", { state: "dead", at: Date.now() + 3_600_000 });
+  await db
+    .bucket("late")
+    .put(["later", "~gramme", "dead"], { state: "dead", at: Date.now() + 3_600_000 });
   assert.equal(await output("replay", "late", "--all-dead"), "replayed 0 jobs\n");
   const client = await RemoteClient.connect(dev.addresses);
   t.after(() => client.close());
   const queues = existingQueues(new OpenStoreScope(client, () => [], client));
-  const late = new QueueClient(
-    queues.find(({ name }) => name === "late")!,
-    false,
-  );
+  const late = new QueueClient(queues.find(({ name }) => name === "late")!);
   assert.equal(await late.cancel("replayed", "dead"), false);
 });
 

@@ -62,6 +62,7 @@ class Fixture {
       untilCaughtUp: true,
       group: "out",
       backoffMs: 1,
+      undecodableMs: 0,
       onError: ({ type }) => this.failures.push(type),
       ...options,
     });
@@ -274,7 +275,7 @@ test("consume: a failed change is retried, stored as readable JSON, and replayed
     [key.slice(0, -1), change.key, change.value, error],
     [["a", 1], ["a", 1], 1, "the mail server is down"],
   );
-  const stored = await it.queueKeys.get(key);
+  const stored = await it.queueKeys.get([...key, "~gramme", "dead"]);
   assert.match(JSON.stringify(stored), /"key":\["a",1\].*"value":1,/);
 
   const queue = await it.source.consumerQueue("worker");

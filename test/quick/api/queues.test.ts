@@ -8,6 +8,7 @@ import {
   connect,
   type GrammeError,
   type Job,
+  JobError,
   type JobFailure,
   type JobState,
   json,
@@ -20,17 +21,15 @@ import {
 } from "gramme";
 import { OpenStoreScope } from "#src/client/api/buckets.ts";
 import { BucketAccess } from "#src/client/api/buckets/bucket-access.ts";
-import { deleteItem } from "#src/client/api/queues/job-record.ts";
-import { JobStore } from "#src/client/api/queues/job-store.ts";
 import { Queue as QueueClass } from "#src/client/api/queues/queue.ts";
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
 import { Store as StoreClass, type StoreRows } from "#src/client/api/store.ts";
-import { type AtomicBatch, batchKeysOf } from "#src/core/protocol/atomic-batch.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { toFullKey } from "#src/client/request/user-key.ts";
+import { toFullKey, type UserKey } from "#src/client/request/user-key.ts";
 import { encodeEntry, positionOf } from "#src/core/model/buckets/index-entry.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
+import { storeJobs } from "../../support/job-records.ts";
 
 const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
 const [embedded, remote] = [await open({ memory: true }), await connect(cluster.addresses)];
@@ -44,7 +43,7 @@ function work<V>(
   t: TestContext,
   queue: Queue<V>,
   handler: (job: Job<V>) => unknown,
-  options: WorkOptions = {},
+  options: WorkOptions<UserKey, V> = {},
 ) {
   const abort = new AbortController();
   const failures: JobFailure[] = [];
@@ -102,12 +101,11 @@ for (const [kind, db, group] of [
     });
 
     for (const ordered of [false, true]) {
-      test(`keeps the first job of a key until it is canceled, with ordered: ${ordered}`, async (t) => {
+      test(`merges the jobs of a key until it is canceled, with ordered: ${ordered}`, async (t) => {
         const queue = place.queue(newName(), text, { ordered });
-        assert.equal(await queue.enqueue(["a", 1], "first", { delayMs: 3_600_000 }), true);
-        assert.equal(await queue.enqueue(["a", 1], "second"), false);
-        await db.transaction((tx) => tx.in(queue).enqueue(["a", 1], "third"));
-        assert.equal((await queue.get(["a", 1]))?.value, "first");
+        await queue.enqueue(["a", 1], "first", { delayMs: 3_600_000 });
+        await db.transaction((tx) => tx.in(queue).enqueue(["a", 1], "second", { delayMs: 9e6 }));
+        assert.equal((await queue.get(["a", 1]))?.value, "second");
         await queue.enqueue(["a", 2], "canceled", { at: new Date(Date.now() + 3_600_000) });
         assert.deepEqual(
           [await queue.cancel(["a", 2]), await queue.cancel(["a", 2])],
@@ -253,18 +251,17 @@ describe("a worker", { concurrency: 8 }, () => {
 
   test("moves the due jobs of other tenants before the end of a large backlog", async (t) => {
     const queue = db.queue<null>(newName());
-    await queue.get("declared");
-    const records = db.bucket(queue.name);
-    for (let start = 0; start < 6_000; start += 1_000) {
-      await records.transaction((tx) => {
-        // One half of the jobs has the same time, and the other half has later times.
-        for (let job = start; job < start + 1_000; job++) {
-          tx.put(["a", job], { state: "delayed", at: job % 2 === 0 ? 1 : job });
-        }
-      });
+    const delayed = (key: UserKey, at: number) => [key, { state: "delayed", at }] as const;
+    for (let start = 0; start < 6_000; start += 500) {
+      const jobs = Array.from({ length: 500 }, (_, at) => start + at);
+      // One half of the jobs has the same time, and the other half has later times.
+      await storeJobs(
+        db,
+        queue.name,
+        jobs.map((job) => delayed(["a", job], job % 2 === 0 ? 1 : job)),
+      );
     }
-    await records.put(["same time"], { state: "delayed", at: 1 });
-    await records.put(["latest"], { state: "delayed", at: 10_000 });
+    await storeJobs(db, queue.name, [delayed(["same time"], 1), delayed(["latest"], 10_000)]);
     const [stuck, states] = [gate(), [] as unknown[]];
     t.after(stuck.open);
     work(t, queue, async ({ key: [tenant] }) => {
@@ -300,7 +297,7 @@ describe("a worker", { concurrency: 8 }, () => {
     assert.deepEqual([runs, worker.failures, await queue.get("long")], [1, [], undefined]);
   });
 
-  test("cannot complete a job that was canceled, and aborts it at its next renewal", async (t) => {
+  test("cannot complete a job that was canceled, and aborts it", async (t) => {
     const [queue, counts] = [db.group("g").queue<null>(newName()), db.group("g").bucket(newName())];
     const [canceled, results] = [gate(), [] as unknown[]];
     const handler = async (job: Job<null>): Promise<void> => {
@@ -370,11 +367,11 @@ describe("a worker", { concurrency: 8 }, () => {
     }
   });
 
-  test("makes a value that fails its schema a dead letter at once", async (t) => {
+  test("makes a value that fails its schema a dead letter, with undecodableMs: 0", async (t) => {
     const name = newName();
     await db.queue(name).enqueue("old", { to: 7 });
     const queue = db.queue(name, json(v.object({ to: v.string() })));
-    const worker = work(t, queue, () => assert.fail());
+    const worker = work(t, queue, () => assert.fail(), { undecodableMs: 0 });
     await until("the failure", () => worker.failures.length > 0);
     const [letter] = await listOf(queue, "dead");
     assert.deepEqual([worker.types(), letter!.failures], [["dead-letter"], 1]);
@@ -408,10 +405,13 @@ describe("a worker", { concurrency: 8 }, () => {
 
   test("counts an expired lease as a failure, and runs jobs with several one at a time", async (t) => {
     const queue = db.queue<null>(newName());
-    await queue.get("declared");
-    const abandoned = { state: "running", at: 1, claim: "dead worker", failures: 1, expiries: 1 };
-    for (const key of ["a", "b", "c"]) await db.bucket(queue.name).put(key, abandoned);
-    await db.bucket(queue.name).put("last", { ...abandoned, failures: 5 });
+    const abandoned = { state: "running", at: 1, claim: "dead", failures: 1, expiries: 1 } as const;
+    await storeJobs(
+      db,
+      queue.name,
+      ["a", "b", "c"].map((key) => [key, abandoned]),
+    );
+    await storeJobs(db, queue.name, [["last", { ...abandoned, failures: 5 }]]);
     let running = 0;
     const seen: number[][] = [];
     const worker = work(t, queue, async ({ attempt }) => {
@@ -428,21 +428,11 @@ describe("a worker", { concurrency: 8 }, () => {
     assert.deepEqual(worker.types().toSorted(), ["dead-letter", "retry", "retry", "retry"]);
   });
 
-  test("runs a job that another client has stored as plain JSON", async (t) => {
-    const queue = db.queue(newName());
-    await queue.get("declared");
-    await db.bucket(queue.name).put(["a", 1], { state: "delayed", at: 0, value: { to: "ada" } });
-    const seen: unknown[] = [];
-    work(t, queue, ({ value, id }) => seen.push(value, id.length));
-    await emptied(db, queue);
-    assert.deepEqual(seen, [{ to: "ada" }, 20]);
-  });
-
   test("reports a record that it cannot handle, and runs the other jobs", async (t) => {
     const queue = db.queue(newName());
     await queue.enqueue("good", 1, { at: 0 });
     assert.ok((await queue.get("good"))!.at > 0);
-    await db.bucket(queue.name).put(["bad"], { state: "scheduled", at: 0, cron: "never" });
+    await storeJobs(db, queue.name, [[["bad"], { state: "scheduled", at: 0, cron: "never" }]]);
     const seen: unknown[] = [];
     const worker = work(t, queue, ({ key }) => seen.push(key));
     await until("both", () => seen.length > 0 && worker.failures.length > 0);
@@ -455,7 +445,7 @@ describe("a worker", { concurrency: 8 }, () => {
     t.after(() => own.close());
     const queue = own.queue("large", text);
     let size = 20_000;
-    while (!(await queue.enqueue("k", `"${"x".repeat(size)}"`).catch(() => false))) size -= 100;
+    while (await queue.enqueue("k", `"${"x".repeat(size)}"`).catch(() => true)) size -= 100;
     const worker = work(t, queue, () => assert.fail("\u0001".repeat(5_000)), { retries: 0 });
     await until("the failure", () => worker.failures.length > 0);
     assert.deepEqual(worker.types(), ["dead-letter"]);
@@ -470,7 +460,7 @@ describe("a worker", { concurrency: 8 }, () => {
     assert.deepEqual(worker.types(), ["dead-letter"]);
   });
 
-  test("starts the next ordered job when an unordered handle cancels the head", async (t) => {
+  test("starts the next ordered job when a handle without options cancels the head", async (t) => {
     const queue = db.queue<number>(newName(), json(), { ordered: true });
     await queue.enqueue(["a", 1], 1, { delayMs: 86_400_000 });
     await queue.enqueue(["a", 2], 2);
@@ -493,15 +483,6 @@ describe("a worker", { concurrency: 8 }, () => {
     await sleep(1_000);
     await queue.schedule("tick", "* * * * * *", 1);
     await eventually("its job", async () => assert.ok((await queue.stats()).counts.ready > 0));
-  });
-
-  test("makes a job whose time is not a number a dead letter", async (t) => {
-    const queue = db.queue(newName());
-    const worker = work(t, queue, () => {});
-    await queue.get("declared");
-    await db.bucket(queue.name).put("k", { state: "delayed", at: "2100-01-01", value: 1 });
-    await until("the failure", () => worker.failures.length > 0);
-    assert.match((await queue.get("k"))!.error!, /must be a number/);
   });
 
   test("fails with the error of onError", async () => {
@@ -598,24 +579,47 @@ test("a daily time occurs once on the days on which the clocks change", async ()
   }
 });
 
-test("an enqueue keeps to its timeout while it waits for the cluster's time", async () => {
-  const client = await RemoteClient.connect(cluster.addresses);
-  const rows = { copy: () => gate().opened, layout: () => client.layout(), close: async () => {} };
-  await remote.queue("silent").get("declared");
-  await using own = new StoreClass({
-    backend: client,
-    rows: rows as never,
-    status: async () => [],
+test("a queue keeps its order for a handle without options, and refuses another one", async (t) => {
+  const name = newName();
+  await remote.queue(name, json(), { ordered: true }).get("declared");
+  await using other = await connect(cluster.addresses);
+  const queue = other.queue(name);
+  for (let job = 0; job < 6; job++) await queue.enqueue(["a", job], job);
+  const [stuck, started] = [gate(), [] as unknown[]];
+  t.after(stuck.open);
+  work(t, queue, ({ value }) => started.push(value) && stuck.opened);
+  await until("the first job", () => started.length > 0);
+  assert.deepEqual([(await listOf(queue, "waiting")).length, started], [5, [0]]);
+  const refusal = { code: "KIND_MISMATCH", message: /has the tenant limit 1.*gramme bucket/ };
+  await assert.rejects(other.queue(name, json(), { ordered: false }).enqueue("k", 1), refusal);
+  await assert.rejects(
+    other.queue(name, json(), { tenantLimit: 2 }).work(() => {}),
+    refusal,
+  );
+  await assert.rejects(queue.enqueue("k", 1, { priority: 1 }), { code: "INVALID_ARGUMENT" });
+  // A handle that is in use follows a change of the limit.
+  await other.bucket(name).configure({ tenantLimit: 3 });
+  await eventually("more places", async () => {
+    await queue.enqueue(["a", "more"], "more");
+    assert.equal(started.length, 3);
   });
-  const enqueued = own.queue("silent").enqueue("k", 1, { delayMs: 1, timeoutMs: 100 });
-  await assert.rejects(enqueued, { code: "TIMED_OUT" });
+});
+
+test("a queue and a default TTL cannot share a bucket", async () => {
+  const [first, second] = [newName(), newName()];
+  await embedded.bucket(first).configure({ ttlMs: 1_000 });
+  await assert.rejects(embedded.queue(first).enqueue("k", 1), /different names/);
+  await embedded.queue(second).enqueue("k", 1);
+  await assert.rejects(embedded.bucket(second).configure({ ttlMs: 1_000 }), /different names/);
 });
 
 test("the ended jobs that an outdated replica lists are not late, and hold up nothing", async (t) => {
   const client = await RemoteClient.connect(cluster.addresses);
   const outdated = [...Array(100).keys()].flatMap((at) => {
     const key = toFullKey("_source.stale", `ended ${at}`);
-    return ["delayed", "ready"].map((state) => positionOf(encodeEntry([state, null, at]), key));
+    return ["delayed", "ready"].map((state) =>
+      positionOf(encodeEntry([state, null, state === "ready" ? 0 : null, at]), key),
+    );
   });
   const copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
     const response = await client.copy(node, request, timeoutMs);
@@ -639,7 +643,7 @@ test("the ended jobs that an outdated replica lists are not late, and hold up no
   // This handle can also enqueue, unlike that of `consumerQueue`.
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), rows);
   const access = new BucketAccess({ scope, name: "_source.stale", codec: json() });
-  const queue = new QueueClass(access, false);
+  const queue = new QueueClass(access);
   assert.deepEqual([runs, (await queue.stats()).oldestDue], [1, undefined]);
   await queue.enqueue("due", 1);
   assert.equal((await queue.stats()).oldestDue?.key, "due");
@@ -649,30 +653,17 @@ test("the ended jobs that an outdated replica lists are not late, and hold up no
   await worker.stop();
 });
 
-test("the writes of one tick share a batch only within a slot", async (t) => {
-  const client = await RemoteClient.connect(cluster.addresses);
-  t.after(() => client.close());
-  const submit = t.mock.method(client, "submit");
-  const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
-  const jobs = new JobStore(new BucketAccess({ scope, name: newName(), codec: json() }));
-  const keys = [
-    ["a", 1],
-    ["b201", 1],
-    ["a", 2],
-  ].map((key) => toFullKey(jobs.access.name, key));
-  assert.equal(jobs.partitionOf(keys[0]!), jobs.partitionOf(keys[1]!));
-  await Promise.all(keys.map((key) => jobs.write(undefined, [deleteItem(key)])));
-  const sent = submit.mock.calls.map(({ arguments: [{ body }] }) =>
-    batchKeysOf(body as AtomicBatch),
-  );
-  assert.deepEqual(new Set(sent.map(String)), new Set([`${keys[0]},${keys[2]}`, keys[1]]));
-});
-
 test("a queue refuses invalid input", async () => {
   const queue = embedded.queue(newName());
   const calls = [
     () => queue.enqueue(["a", "~gramme"], 1),
+    () => queue.enqueue(["a", 1, "~gramme", "dead"], 1),
     () => queue.enqueue("k".repeat(1_001), 1),
+    () => queue.enqueue("k", 1, { priority: -1 }),
+    () => queue.work(() => {}, { onFinalFailure: 1 as never }),
+    async () => new JobError("later", { delayMs: Number.NaN }),
+    async () => embedded.queue("q", json(), { tenantLimit: 0 }),
+    async () => embedded.queue("q", json(), { tenantLimit: 2, ordered: true }),
     () => queue.enqueue("k", 1, { delayMs: Number.NaN }),
     () => queue.enqueue("k", 1, { delayMs: 1, at: 1 }),
     () => queue.enqueue("k", 1, { at: new Date("never") }),

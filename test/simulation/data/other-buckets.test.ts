@@ -31,8 +31,8 @@ function readIndex(sim: Simulation, node: string, bucket: string): IndexResult {
 }
 
 test("other buckets: a key without an intact copy stops only the indexes of its bucket", () => {
-  const queue = { group: "main", indexes: QUEUE_INDEXES };
-  const sim = new Simulation({ seed: 1, nodes: 3, buckets: { a: queue, b: queue } });
+  const indexed = { group: "main", indexes: { byState: QUEUE_INDEXES[QUEUE_INDEX]! } };
+  const sim = new Simulation({ seed: 1, nodes: 3, buckets: { a: indexed, b: indexed } });
   sim.runFor(3_000);
   const damaged = keyOf("a", "k");
   putAll(sim, [damaged, keyOf("b", "k")]);

@@ -18,7 +18,7 @@ const HOUR_MS = 3_600_000;
 async function start(offsetMs: number, ordered: boolean, options?: Partial<SimulationOptions>) {
   const sim = new Simulation({
     seed: 1,
-    buckets: { jobs: { indexes: QUEUE_INDEXES } },
+    buckets: { jobs: { indexes: QUEUE_INDEXES, ...(ordered && { tenantLimit: 1 }) } },
     ...options,
   });
   const random = new Random(1);
@@ -47,15 +47,16 @@ test("an ordered job without a delay does not wait for the time of its producer"
   await (await start(HOUR_MS, true)).runJob(0, 150);
 });
 
-test("a delay counts from the cluster's time, even if the first request for it is lost", async () => {
+test("a delay counts from the cluster's time, even if the enqueue has to be resent", async () => {
   const { time, backend, runJob } = await start(-HOUR_MS, false);
   backend.cut = { isOneWay: false, drops: true };
   time.after(100, () => (backend.cut = undefined));
-  await runJob(2_000, 1_000);
+  // The delay begins with the commit, which follows the timeout of the lost request.
+  await runJob(2_000, 5_000);
 });
 
 for (const direction of ["request", "response"]) {
-  test(`a slow ${direction} for the time makes no job early, and no later job late`, async () => {
+  test(`a slow ${direction} of an enqueue makes no job early, and no later job late`, async () => {
     const { time, backend, runJob } = await start(-HOUR_MS, false);
     backend.cut = { isOneWay: direction === "response", drops: false };
     time.after(300, () => (backend.cut = undefined));

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualTime } from "#src/app-sim/virtual-time.ts";
-import { internalKey } from "#src/client/api/queues/job-record.ts";
 import { JobStore } from "#src/client/api/queues/job-store.ts";
 import "#src/client/api/queues/queue-client.ts";
 import type { Job, JobFailure } from "#src/client/api/queues/queue-contract.ts";
@@ -11,7 +10,6 @@ import { sleep } from "#src/client/request/clock.ts";
 import { toFullKey, type UserKey } from "#src/client/request/user-key.ts";
 import { Random } from "#src/core/base/random.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
-import type { Key } from "#src/core/model/keys/key.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { BulkService } from "../../support/simulator/queues/bulk-service.ts";
 import { ClientProcess } from "../../support/simulator/queues/client-process.ts";
@@ -22,7 +20,8 @@ const DAY_MS = 86_400_000;
 const never = (): Promise<never> => new Promise(() => {});
 
 async function start(ordered = false, nodes = 5) {
-  const sim = new Simulation({ seed: 1, nodes, buckets: { jobs: { indexes: QUEUE_INDEXES } } });
+  const jobs = { indexes: QUEUE_INDEXES, ...(ordered && { tenantLimit: 1 }) };
+  const sim = new Simulation({ seed: 1, nodes, buckets: { jobs } });
   const random = new Random(1);
   const [time, bulk] = [new VirtualTime(sim, random), new BulkService(sim)];
   const connect = () => {
@@ -49,7 +48,7 @@ async function start(ordered = false, nodes = 5) {
   return { sim, time, ...connect(), work, until, finish };
 }
 
-for (const how of ["cancel", "transaction", "delete"] as const) {
+for (const how of ["cancel", "transaction"] as const) {
   test(`the next ordered job waits for the handler of a job that was removed by ${how}`, async () => {
     const { time, db, queue, work, until, finish } = await start(true);
     const events: string[] = [];
@@ -65,7 +64,6 @@ for (const how of ["cancel", "transaction", "delete"] as const) {
     const remove = {
       cancel: () => queue.cancel(["a", 1]),
       transaction: () => db.transaction((tx) => (tx.in(queue).cancel(["a", 1]), true)),
-      delete: () => db.bucket("jobs").delete(["a", 1]),
     };
     await finish(remove[how]());
     await time.run(1_000);
@@ -87,33 +85,6 @@ test("the next ordered job waits for the lease of a canceled job whose worker is
   await finish(queue.cancel(["a", 1]));
   await until(LEASE_MS + 1_000, () => wasAborted !== undefined);
   assert.ok(wasAborted);
-});
-
-test("the next ordered job starts at once if two reads of the lease end together", async (t) => {
-  const { time, queue, work, until, finish } = await start(true);
-  const returns: ((value: void) => void)[] = [];
-  work(({ key, attempt }) => {
-    // Only during a retry does the worker of a job also take its tenant's trigger.
-    assert.ok(key[1] === 2 || attempt > 1);
-    return new Promise((resolve) => returns.push(resolve));
-  });
-  for (const number of [1, 2]) await finish(queue.enqueue(["a", number], "value"));
-  await time.run(2_000);
-  // The trigger and the canceled attempt both read the lease. One packet has both responses.
-  const read = Reflect.get(JobStore.prototype, "read");
-  const responses: (() => void)[] = [];
-  t.mock.method(JobStore.prototype, "read", async function (this: JobStore, key: Key) {
-    const job = await read.call(this, key);
-    if (key !== internalKey(key, "lease") || responses.length === 2) return job;
-    await new Promise<void>((resolve) => {
-      if (responses.unshift(resolve) === 2) queueMicrotask(() => responses.map((each) => each()));
-    });
-    return job;
-  });
-  await finish(queue.cancel(["a", 1]));
-  await until(1_000, () => responses.length === 1);
-  returns[0]!();
-  await until(1_000, () => returns.length === 2);
 });
 
 test("an ordered job that is canceled before its retry holds up nothing", async () => {
@@ -181,14 +152,14 @@ test("a renewal that succeeds after its attempt has ended starts no timer", asyn
   const { backend, db, failures } = work(() => (runs++, never()));
   await finish(queue.enqueue("k", "value"));
   await until(1_000, () => runs === 1);
-  const write = Reflect.get(JobStore.prototype, "write");
+  const write = Reflect.get(JobStore.prototype, "step");
   const responses: ((value: void) => void)[] = [];
   async function lateWrite(this: JobStore, ...args: Parameters<typeof write>) {
     const version = await write.apply(this, args);
     await new Promise((resolve) => responses.push(resolve));
     return version;
   }
-  t.mock.method(JobStore.prototype, "write", lateWrite, { times: 1 });
+  t.mock.method(JobStore.prototype, "step", lateWrite, { times: 1 });
   await until(LEASE_MS, () => failures.includes("lease-lost"));
   await finish(db.close());
   const { mock } = t.mock.method(backend.clock, "after");
@@ -276,7 +247,7 @@ test("a closing store waits two seconds for a worker that cannot give its job ba
 test("a worker moves a backlog of large jobs in pages of a few megabytes", async (t) => {
   const { queue, work, until, finish } = await start(false, 3);
   const value = "x".repeat(2 ** 19);
-  for (let job = 0; job < 40; job++) await finish(queue.enqueue(`${job}`, value, { at: 0 }));
+  for (let job = 0; job < 40; job++) await finish(queue.enqueue(`${job}`, value, { delayMs: 1 }));
   const list = t.mock.method(JobStore.prototype, "list");
   let runs = 0;
   work(() => runs++);
@@ -293,13 +264,13 @@ test("a worker reads a job again that has changed since its signal", async (t) =
   const started: string[] = [];
   work(({ value }) => void started.push(value));
   await time.run(1_000);
-  const write = Reflect.get(JobStore.prototype, "write");
+  const write = Reflect.get(JobStore.prototype, "send");
   let isReplaced = false;
   t.mock.method(
     JobStore.prototype,
-    "write",
+    "send",
     async function (this: JobStore, ...request: Parameters<typeof write>) {
-      if (request[0]?.record.state === "ready" && !isReplaced) {
+      if (JSON.stringify(request[0]).includes("internal|update-job") && !isReplaced) {
         isReplaced = true;
         await queue.cancel("a");
         await queue.enqueue("a", "second");

@@ -4,6 +4,7 @@ import {
   type ConflictRule,
   type DeclaredLevel,
   DEFAULT_BUCKET,
+  TENANT_LIMIT_MAX,
   type QuorumKind,
 } from "../../../core/model/buckets/catalogue.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
@@ -142,10 +143,7 @@ export class BucketOpener {
         const remedy = "Choose another name, or call consumerQueue on the consumed bucket";
         throw invalid(`only the queue of a consumer can have a name like ${name}`, remedy);
       }
-      checkNames("a queue", options, new Set(["ordered"]));
-      const { ordered = false } = options;
-      if (typeof ordered !== "boolean") throw invalidOption("ordered", "true or false", ordered);
-      return new Queue(access, ordered);
+      return new Queue(access, statedLimitOf(options));
     };
     return { bucket: bucket as OpenBucket, queue: queue as OpenQueue };
   }
@@ -215,4 +213,22 @@ function statedSettings(
 
 function invalid(problem: string, remedy: string): GrammeError {
   return new GrammeError("INVALID_ARGUMENT", problem, { remedy });
+}
+
+/** Returns Infinity if the options state that the queue has no tenant limit. */
+function statedLimitOf(options: QueueOptions): number | undefined {
+  checkNames("a queue", options, new Set(["ordered", "tenantLimit"]));
+  const { ordered, tenantLimit: limit } = options;
+  if (ordered === undefined) {
+    if (
+      limit === undefined ||
+      (Number.isInteger(limit) && limit >= 1 && limit <= TENANT_LIMIT_MAX)
+    ) {
+      return limit;
+    }
+    throw invalidOption("tenantLimit", `an integer from 1 to ${TENANT_LIMIT_MAX}`, limit);
+  }
+  if (typeof ordered !== "boolean") throw invalidOption("ordered", "true or false", ordered);
+  if (limit !== undefined) throw invalidOption("tenantLimit", "used without ordered", limit);
+  return ordered ? 1 : Infinity;
 }

@@ -37,6 +37,8 @@ const CONSUME_OPTIONS: ReadonlySet<string> = new Set<keyof ConsumeOptions>([
   "timeoutMs",
   "leaseMs",
   "deadLetterTtlMs",
+  "undecodableMs",
+  "onFinalFailure",
 ]);
 
 /**

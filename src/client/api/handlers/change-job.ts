@@ -10,7 +10,14 @@ import { GrammeError } from "../../request/gramme-error.ts";
 import { tupleFromJson, type TupleJson, tupleToJson } from "../../request/tuple-json.ts";
 import { isTupleKey, toFullKey, toUserKey, type TupleKey } from "../../request/user-key.ts";
 import { type ChangeOfKey, type EncodedChange, toChange } from "../change.ts";
-import { bytesOfPayload, type Payload, payloadOf, RESERVED_PART } from "../queues/job-record.ts";
+import {
+  bytesOfPayload,
+  type Payload,
+  payloadOf,
+  RESERVED_PART,
+} from "../../../core/commands/job-record.ts";
+import { JobError } from "../queues/job-error.ts";
+import { checkValueSize } from "../queues/job-writes.ts";
 
 /** A change with its encoded values, because the bucket's codec may be what rejects them. */
 export interface FedChange extends Pick<ChangeOfKey, "isSnapshot" | "position"> {
@@ -65,12 +72,26 @@ export function storedOf({ encoded, ...context }: FedChange, withValues: boolean
   const expiresMs = change.expiresMs === Infinity ? null : change.expiresMs;
   if (change.kind === "value") {
     const { siblings, ...rest } = change;
-    return { ...rest, key, ...payloadOf(siblings[0]!.value, change.key), expiresMs, ...context };
+    return {
+      ...rest,
+      key,
+      ...payloadOf(checkValueSize(siblings[0]!.value, change.key)),
+      expiresMs,
+      ...context,
+    };
   }
   const parts = [...change.parts].map(([name, value]) => {
-    return [name, value === undefined ? null : payloadOf(value, change.key)] as const;
+    return [
+      name,
+      value === undefined ? null : payloadOf(checkValueSize(value, change.key)),
+    ] as const;
   });
   return { ...change, key, parts, expiresMs, ...context };
+}
+
+/** No other worker could decode such a job, so it becomes a dead letter at once. */
+function permanent(cause: GrammeError): JobError {
+  return new JobError(cause.message, { permanent: true, cause });
 }
 
 /** Returns the codec of a consumer's queue. It decodes a `StoredChange` to a `HandledChange`. */
@@ -79,16 +100,16 @@ export function changeCodec(bucket: string, codec: Codec<unknown>): Codec<unknow
     const stored = JSON.parse(textOf(bytes)) as StoredChange;
     if (stored.kind === "gap") {
       const problem = `the journal of ${bucket} lost changes before the consumer could read them`;
-      const remedy = "Read the keys that you depend on again, and cancel this dead letter";
-      throw new GrammeError("CODEC_FAILED", problem, { remedy });
+      const remedy = "Read the keys that you depend on again, and discard this dead letter";
+      throw permanent(new GrammeError("CODEC_FAILED", problem, { remedy }));
     }
     const isTuple = Array.isArray(stored.key);
     const parts = tupleFromJson(isTuple ? stored.key : [stored.key]);
     const key = toFullKey(bucket, isTuple ? parts : (parts[0] as string | Uint8Array));
     if (stored.kind === "too-large") {
-      const remedy = "Read its key, and cancel this dead letter";
+      const remedy = "Read its key, and discard this dead letter";
       const problem = "the change is too large for a job";
-      throw new GrammeError("VALUE_TOO_LARGE", problem, { remedy, key });
+      throw permanent(new GrammeError("VALUE_TOO_LARGE", problem, { remedy, key }));
     }
     const encoded = {
       ...stored,

@@ -43,7 +43,7 @@ const DRAIN_POLL_MS = { first: 5, max: 500 };
 export async function existingQueue(bucket: BucketAccess<unknown>, name: string): Promise<unknown> {
   const { rows } = bucket.journals();
   await bucket.scope.backend.refreshLayout?.();
-  if (isQueue(rows.layout().catalogue.get(name))) return new Queue(accessOf(bucket, name), true);
+  if (isQueue(rows.layout().catalogue.get(name))) return new Queue(accessOf(bucket, name));
   const remedy = "Check the name of the consumer. Its first call of consume creates the queue";
   throw new GrammeError("INVALID_ARGUMENT", `there is no queue ${name}`, { remedy });
 }
@@ -71,10 +71,10 @@ export class Consumption {
     this.#options = options;
     this.#feed = source.firstFeed;
     this.#access = accessOf(source.bucket, source.queueName);
-    this.#queue = new Queue(this.#access, true);
+    this.#queue = new Queue(this.#access);
     const run = (job: Job<unknown>): unknown => handler(job.value as never, job);
     const { signal } = this.#stopping;
-    this.#worker = new Worker(this.#access, run, { ...(ofWork as WorkOptions), signal });
+    this.#worker = new Worker(this.#access, 1, run, { ...(ofWork as WorkOptions), signal });
   }
 
   async run(): Promise<void> {

@@ -8,6 +8,7 @@
  * A position never expires, because the retention of the journal can be raised at any time. There
  * is one per slot and not per tenant, so that their number is bounded.
  */
+import { RESERVED_PART } from "../../../core/commands/job-record.ts";
 import { partPath } from "../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { clockOf } from "../../request/call.ts";
@@ -18,7 +19,7 @@ import { toFullKey, type TupleKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
 import type { EncodedChange, SnapshotRead } from "../change.ts";
 import type { Lease } from "../named-consumer.ts";
-import { newId, RESERVED_PART } from "../queues/job-record.ts";
+import { newId } from "../queues/job-writes.ts";
 import type { Queue } from "../queues/queue.ts";
 import { startTransaction } from "../run-transaction.ts";
 import type { TransactionAttempt } from "../transaction-attempt.ts";

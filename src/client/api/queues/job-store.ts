@@ -1,22 +1,26 @@
 /** The requests for the bucket of one queue: its declaration, its index, and conditional writes. */
-import { ABSENT_VERSION, type KeyVersion } from "../../../core/model/crdt/key-version.ts";
+import type { CommandCall } from "../../../core/commands/command.ts";
+import {
+  decodeRecord,
+  JOB_HAS_CHANGED,
+  type JobRecord,
+  type JobState,
+} from "../../../core/commands/job-record.ts";
+import type { NewJob } from "../../../core/commands/signatures.ts";
+import type { KeyVersion } from "../../../core/model/crdt/key-version.ts";
 import {
   isQueue,
   QUEUE_INDEX,
   QUEUE_INDEXES,
 } from "../../../core/model/buckets/index-definition.ts";
 import { AFTER_ALL, encodeEntry, entryAt, keyAt } from "../../../core/model/buckets/index-entry.ts";
-import type { Key } from "../../../core/model/keys/key.ts";
+import { type Key, kindOf } from "../../../core/model/keys/key.ts";
 import { NUMBER, numberPartAt } from "../../../core/model/keys/tuple-part.ts";
-import { scopeOf } from "../../../core/model/ring/scope.ts";
-import {
-  type AtomicItem,
-  decodeAtomicResults,
-  decodeConflict,
-} from "../../../core/protocol/atomic-batch.ts";
+import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
 import { IndexPage } from "../../../core/protocol/index-page.ts";
 import { clockOf } from "../../request/call.ts";
 import { wallMsOf } from "../../request/call-ids.ts";
+import type { TransactionOptions } from "../../request/call-options.ts";
 import { CallRetries } from "../../request/call-retries.ts";
 import type { ClientClock } from "../../request/clock.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
@@ -28,8 +32,15 @@ import type { BucketAccess } from "../buckets/bucket-access.ts";
 import type { IndexSource } from "../indexes/index-contract.ts";
 import { readPage, selectionOf } from "../indexes/index-reader.ts";
 import { isTemporary } from "../named-consumer.ts";
-import { decodeRecord, type JobRecord } from "./job-record.ts";
-import type { JobState } from "./queue-contract.ts";
+import { sendCommand } from "../key-request.ts";
+import {
+  addItems,
+  type JobFields,
+  type JobStep,
+  newId,
+  stepItems,
+  triggerItem,
+} from "./job-writes.ts";
 
 export interface StoredJob {
   readonly key: Key;
@@ -60,13 +71,6 @@ export interface JobPage {
   readonly lacks?: ((partition: number) => boolean) | undefined;
 }
 
-interface PendingWrite {
-  readonly checked: StoredJob | undefined;
-  readonly items: readonly AtomicItem[];
-  readonly resolve: (version: KeyVersion | undefined) => void;
-  readonly reject: (error: unknown) => void;
-}
-
 /** The last reading of a node's wall time. The other times are those of the monotonic clock. */
 interface TimeReading {
   readonly wallMs: number;
@@ -76,8 +80,8 @@ interface TimeReading {
   readonly skewMs: number;
 }
 
+export const AT_ONCE = { delayMs: 0, at: undefined } as const;
 const NUMBER_LENGTH = encodeEntry([0]).length;
-const BATCH_MAX = { items: 256, bytes: 256 * 1024 };
 const READING = { ageMsMax: 60_000, errorMsMax: 100 };
 /**
  * These say nothing about a job, although a client does not retry them by itself. `TIMED_OUT` is
@@ -95,11 +99,12 @@ export class JobStore {
   #declaring: Promise<void> | undefined = undefined;
   #reading: TimeReading | undefined = undefined;
   #readingTime: Promise<void> | undefined = undefined;
-  /** The writes of this tick, by scope. A batch across scopes would be slower than its parts. */
-  readonly #pending: Map<number, PendingWrite[]> = new Map();
-  readonly #pendingKeys: Set<Key> = new Set();
+  /** The tenant limit that the handle states, until the catalogue has shown the same. */
+  #statedLimit: number | undefined;
 
-  constructor(access: BucketAccess<unknown>) {
+  /** A `statedLimit` of Infinity states that the queue has no limit. */
+  constructor(access: BucketAccess<unknown>, statedLimit?: number) {
+    this.#statedLimit = statedLimit;
     this.access = access;
     this.clock = clockOf(access.scope);
     const { rows } = access.journals();
@@ -121,10 +126,28 @@ export class JobStore {
 
   /** Returns undefined if the queue exists, and otherwise declares it. */
   ready(): Promise<void> | undefined {
-    if (this.access.bucket.declaration?.holds !== false && this.isDeclared) return undefined;
-    return (this.#declaring ??= outsideCallback(() => this.#declare()).finally(() => {
-      this.#declaring = undefined;
-    }));
+    const isDeclared = this.access.bucket.declaration?.holds !== false && this.isDeclared;
+    if (isDeclared && this.#confirmLimit()) return undefined;
+    return (this.#declaring ??= outsideCallback(() => this.#declare())
+      .then(() => {
+        if (!this.#confirmLimit()) throw otherLimit(this, this.#statedLimit!);
+      })
+      .finally(() => (this.#declaring = undefined)));
+  }
+
+  /** Only the first call of a handle checks, so that an operator can change the limit later. */
+  #confirmLimit(): boolean {
+    if (this.#statedLimit === (this.tenantLimit ?? Infinity)) this.#statedLimit = undefined;
+    return this.#statedLimit === undefined;
+  }
+
+  get tenantLimit(): number | undefined {
+    return this.rows.layout().catalogue.get(this.access.name)?.tenantLimit;
+  }
+
+  /** A plain key is its own tenant, and its jobs run one at a time, so it needs no list. */
+  needsList(key: Key): boolean {
+    return this.tenantLimit !== undefined && kindOf(key) === "tuple";
   }
 
   get isDeclared(): boolean {
@@ -144,7 +167,8 @@ export class JobStore {
       const problem = `bucket ${access.name} has keys, so it cannot become a queue`;
       throw new GrammeError("KIND_MISMATCH", problem, { remedy: "Give the queue another name" });
     }
-    await catalogue!.change(access.name, { indexes: QUEUE_INDEXES });
+    const tenantLimit = this.#statedLimit === Infinity ? undefined : this.#statedLimit;
+    await catalogue!.change(access.name, { indexes: QUEUE_INDEXES, tenantLimit });
     await backend.refreshLayout?.();
   }
 
@@ -189,7 +213,7 @@ export class JobStore {
     return wallMsOf(this.access.scope.backend) - this.clock.now();
   }
 
-  /** Returns one page of the jobs in a state, by lane and then by time. It reads no value. */
+  /** Returns one page of the jobs in a state, by lane, rank and time. It reads no value. */
   async list(
     state: JobState,
     { limit, after, backFrom, mayBePartial = false }: JobQuery,
@@ -199,7 +223,7 @@ export class JobStore {
       QUEUE_INDEX,
       backFrom === undefined
         ? { prefix: [state] }
-        : { end: [state, null, backFrom + 1], reverse: true },
+        : { end: [state, null, null, backFrom + 1], reverse: true },
     );
     const wanted = { selection, after, limit, mayBePartial };
     const page = await readPage(this.#index, QUEUE_INDEX, wanted, {});
@@ -225,73 +249,67 @@ export class JobStore {
   }
 
   /**
-   * Stores the items atomically if `checked` still has its version, and otherwise returns
-   * undefined. It returns the new version of the first item. The writes of one tick share a batch.
+   * Only an ordered queue needs the order of the commits. Under another limit, a job joins the list
+   * of its tenant once it is ready, so that it holds no place while it waits for its time.
    */
-  write(
-    checked: StoredJob | undefined,
-    items: readonly AtomicItem[],
-  ): Promise<KeyVersion | undefined> {
-    return new Promise((resolve, reject) => {
-      // A batch makes all checks before its writes, so this check would miss the pending write.
-      if (checked !== undefined && this.#pendingKeys.has(checked.key)) this.#flush();
-      for (const { key } of items) this.#pendingKeys.add(key);
-      if (this.#pending.size === 0) void Promise.resolve().then(() => this.#flush());
-      const scope = scopeOf(this.rows.layout().partitioner, items[0]!.key);
-      const writes = this.#pending.get(scope) ?? [];
-      this.#pending.set(scope, writes);
-      writes.push({ checked, items, resolve, reject });
-    });
+  enqueueItems(key: Key, job: Omit<NewJob, "tenant" | "entryId">): AtomicItem[] {
+    const isOrdered = this.tenantLimit === 1 && this.needsList(key);
+    return addItems(key, { ...job, entryId: isOrdered ? newId(this.clock) : undefined });
   }
 
-  #flush(): void {
-    for (const writes of this.#pending.values()) {
-      let [start, items, bytes] = [0, 0, 0];
-      for (const [at, write] of writes.entries()) {
-        items += write.items.length;
-        for (const item of write.items) bytes += bytesOf(item);
-        if (at < writes.length - 1 && items < BATCH_MAX.items && bytes < BATCH_MAX.bytes) continue;
-        void this.#send(writes.slice(start, at + 1));
-        [start, items, bytes] = [at + 1, 0, 0];
-      }
-    }
-    this.#pending.clear();
-    this.#pendingKeys.clear();
+  /** Returns the step that ends a job, and frees its place in the list of its tenant. */
+  endOf(key: Key, { entryId }: JobRecord, expected: JobFields): JobStep {
+    const hasList = entryId !== undefined || this.needsList(key);
+    return { key, expected, others: hasList ? [triggerItem(key)] : [] };
   }
 
-  async #send(writes: readonly PendingWrite[]): Promise<void> {
-    const conditional = writes.filter(({ checked }) => checked !== undefined);
-    const checks = conditional.map(({ checked }) => ({
-      key: checked!.key,
-      version: checked!.version,
-    }));
-    const batch = { checks, items: writes.flatMap(({ items }) => items) };
-    const onStored = ({ result }: { readonly result: Uint8Array }): void => {
-      const results = decodeAtomicResults(result)!;
-      let at = 0;
-      for (const { items, resolve } of writes) {
-        resolve(results[at]!.version ?? ABSENT_VERSION);
-        at += items.length;
-      }
-    };
-    const onConflict = (conflict: Uint8Array): void => {
-      const failed = new Set(decodeConflict(conflict)!.map(({ index }) => conditional[index]!));
-      for (const { resolve } of failed) resolve(undefined);
-      if (failed.size < writes.length) void this.#send(writes.filter((each) => !failed.has(each)));
-    };
+  /** Returns false if the job has changed, and nothing was written. */
+  async step(step: JobStep): Promise<boolean> {
+    const hasOthers = (step.others?.length ?? 0) > 0;
     try {
-      await sendAtomicBatch(this.access.bucket, batch, {}, onStored, onConflict);
+      const reply = await this.send(stepItems(step, hasOthers));
+      return hasOthers || (reply !== undefined && reply !== false);
     } catch (error) {
-      // One job that a node refuses must not fail the others.
-      if (writes.length > 1 && !isOutage(error)) for (const each of writes) void this.#send([each]);
-      else for (const { reject } of writes) reject(error);
+      if (hasJobChanged(error)) return false;
+      throw error;
     }
   }
+
+  /** Stores the items atomically. A single command returns its reply, and may share a request. */
+  send(items: readonly AtomicItem[], options: TransactionOptions = {}): Promise<unknown> {
+    const { bucket } = this.access;
+    if (items.length > 1) return sendAtomicBatch(bucket, { checks: [], items }, options, () => {});
+    const { key, body } = items[0] as { readonly key: Key; readonly body: CommandCall };
+    return sendCommand({ ...bucket, key }, body, options);
+  }
+
+  /** Stores the items, and returns true, if a trigger or a schedule still has its version. */
+  write({ key, version }: StoredJob, items: readonly AtomicItem[]): Promise<boolean> {
+    const batch = { checks: [{ key, version }], items };
+    const [onStored, onConflict] = [(): boolean => true, (): boolean => false];
+    return sendAtomicBatch(this.access.bucket, batch, {}, onStored, onConflict);
+  }
+}
+
+/** Whether a required step has refused its atomic batch or its transaction. */
+export function hasJobChanged(error: unknown): boolean {
+  return GrammeError.is(error, "WRONG_TYPE") && error.message.includes(JOB_HAS_CHANGED);
+}
+
+function otherLimit({ access: { name }, tenantLimit }: JobStore, stated: number): GrammeError {
+  const describe = (limit = Infinity): string =>
+    limit === Infinity ? "no tenant limit" : `the tenant limit ${limit}`;
+  const [actual, opened] = [describe(tenantLimit), describe(stated)];
+  const problem = `queue ${name} has ${actual}, but was opened with ${opened}`;
+  const change =
+    stated === Infinity ? `unset ${name} tenant-limit` : `set ${name} --tenant-limit ${stated}`;
+  const remedy = `Open it without ordered and tenantLimit, or run gramme bucket ${change}`;
+  return new GrammeError("KIND_MISMATCH", problem, { remedy });
 }
 
 /** Returns a position after all ready jobs that have the lane of this one. */
 export function afterLane({ position }: Listed): string {
-  return entryAt(position).slice(0, -NUMBER_LENGTH) + AFTER_ALL;
+  return entryAt(position).slice(0, -2 * NUMBER_LENGTH) + AFTER_ALL;
 }
 
 /** Whether the error, or one of its causes, is a failure of the cluster that will pass. */
@@ -304,9 +322,4 @@ export function isOutage(error: unknown): boolean {
     seen.add(each);
   }
   return false;
-}
-
-function bytesOf(item: AtomicItem): number {
-  if (item.operation !== "mutate") return item.value.length;
-  return item.body.command.inputSize?.(item.body.input).bytes ?? 0;
 }

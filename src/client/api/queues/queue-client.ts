@@ -1,42 +1,38 @@
 /** Implements the methods of `Queue`. */
-import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
-import { type Key, kindOf } from "../../../core/model/keys/key.ts";
-import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
-import type { CommandCall } from "../../../core/commands/command.ts";
+import { callOf } from "../../../core/commands/command.ts";
 import {
-  checkNames,
-  checkOptions,
-  invalidOption,
-  type TransactionOptions,
-} from "../../request/call-options.ts";
+  bytesOfPayload,
+  decodeRecord,
+  inState,
+  type JobRecord,
+  payloadOf,
+} from "../../../core/commands/job-record.ts";
+import { CANCEL_JOB_SIGNATURE, type NewJob } from "../../../core/commands/signatures.ts";
+import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
+import { type AtomicItem, commandItem } from "../../../core/protocol/atomic-batch.ts";
+import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
 import { decodeWith } from "../../request/codec.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { refuseInCallback } from "../../request/running-callback.ts";
 import { TimeBudget } from "../../request/time-budget.ts";
-import { toUserKey, type UserKey } from "../../request/user-key.ts";
+import type { UserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
 import { waitToStart } from "../buckets/declaration.ts";
-import { sendCommand } from "../key-request.ts";
 import { withValue } from "../listed-entry.ts";
 import { startTransaction } from "../run-transaction.ts";
+import { AT_ONCE, JobStore, type StoredJob } from "./job-store.ts";
 import {
-  addItems,
-  bytesOfPayload,
-  decodeRecord,
+  checkValueSize,
+  deadKeyOf,
   deleteItem,
-  endItems,
-  inState,
   internalKey,
-  isInternal,
   jobKeyOf,
-  type JobRecord,
   newId,
-  payloadOf,
   putItem,
-  tenantOf,
+  shownKeyOf,
   triggerItem,
-} from "./job-record.ts";
-import { JobStore, type StoredJob } from "./job-store.ts";
+} from "./job-writes.ts";
 import type {
   EnqueueOptions,
   Job,
@@ -46,70 +42,65 @@ import type {
   ScheduleOptions,
   WorkOptions,
 } from "./queue-contract.ts";
-import { JOB_STATES, type QueueStats, readStats } from "./queue-stats.ts";
+import { isShown, JOB_STATES, type QueueStats, readStats } from "./queue-stats.ts";
 import { nextTimeOf } from "./schedules.ts";
 import { Worker } from "./worker.ts";
 
-const TIME_OPTIONS: ReadonlySet<string> = new Set<keyof JobTime>(["delayMs", "at"]);
+const TIME_OPTIONS: ReadonlySet<string> = new Set<keyof JobTime>(["delayMs", "at", "priority"]);
 const SCHEDULE_OPTIONS: ReadonlySet<string> = new Set<keyof ScheduleOptions>(["timeZone"]);
 const PAGE_JOBS = 64;
+const PRIORITY_MAX = 1_000_000;
 
 export class QueueClient {
   readonly #access: BucketAccess<unknown>;
-  readonly #isOrdered: boolean;
+  readonly #statedLimit: number | undefined;
   #store: JobStore | undefined = undefined;
 
-  constructor(access: BucketAccess<unknown>, isOrdered: boolean) {
+  constructor(access: BucketAccess<unknown>, statedLimit?: number) {
     this.#access = access;
-    this.#isOrdered = isOrdered;
+    this.#statedLimit = statedLimit;
   }
 
   get #jobs(): JobStore {
-    return (this.#store ??= new JobStore(this.#access));
+    return (this.#store ??= new JobStore(this.#access, this.#statedLimit));
   }
 
-  async enqueue(userKey: UserKey, encoded: Uint8Array, options: EnqueueOptions): Promise<boolean> {
-    const { delayMs, at, ...rest } = options;
+  async enqueue(userKey: UserKey, encoded: Uint8Array, options: EnqueueOptions): Promise<void> {
+    const { delayMs, at, priority, ...rest } = options;
     const callOptions = checkOptions("transaction", rest);
     refuseInCallback(this.#access.name);
     const { clock } = this.#jobs;
     const budget = new TimeBudget(callOptions.timeoutMs, clock);
     let items: readonly AtomicItem[] = [];
     const prepare = async () =>
-      (items = await this.enqueueItems(userKey, encoded, { delayMs, at }));
+      (items = await this.enqueueItems(userKey, encoded, { delayMs, at, priority }));
     await waitToStart(prepare, callOptions, clock);
-    const { key, body } = items[0] as { readonly key: Key; readonly body: CommandCall<number> };
-    const remaining = budget.withRemaining(callOptions);
-    if (items.length > 1) return this.#change(key, (job) => (job ? [] : items), remaining);
-    // Unlike transactions, the commands of one tick share a request.
-    return (await sendCommand({ ...this.#access.bucket, key }, body, remaining)) === 1;
+    await this.#jobs.send(items, budget.withRemaining(callOptions));
   }
 
   async enqueueItems(userKey: UserKey, encoded: Uint8Array, time: JobTime): Promise<AtomicItem[]> {
     const key = jobKeyOf(this.#access.name, userKey);
-    const { delayMs, at } = checkTime(time);
-    const payload = payloadOf(encoded, key);
+    const checked = checkTime(time);
+    const value = checkValueSize(encoded, key);
     const jobs = this.#jobs;
     await jobs.ready();
-    const state = delayMs > 0 || at !== undefined ? "delayed" : "ready";
-    const nowMs = state === "delayed" ? await jobs.readTime() : jobs.nowMs;
-    // A time in the past would make the job look late.
-    const dueAt = Math.max(at ?? 0, nowMs + delayMs);
-    const record = inState(key, { id: newId(jobs.clock), ...payload }, state, dueAt);
-    return addItems(key, this.#keepsOrder(key) ? this.#withEntry(key, record) : record);
+    if (checked.priority > 0 && jobs.tenantLimit !== undefined) {
+      throw invalidOption("priority", "0 in a queue with a tenant limit", checked.priority);
+    }
+    return jobs.enqueueItems(key, { ...checked, id: newId(jobs.clock), value });
   }
 
   async cancelItems(userKey: UserKey): Promise<AtomicItem[]> {
     const key = jobKeyOf(this.#access.name, userKey);
     await this.#jobs.ready();
-    // Another handle may have enqueued the job as an ordered one.
-    return kindOf(key) === "tuple" ? [deleteItem(key), triggerItem(key)] : [deleteItem(key)];
+    return this.#cancelItems(key);
   }
 
   async get(userKey: UserKey): Promise<JobInfo<unknown> | undefined> {
     const key = jobKeyOf(this.#access.name, userKey);
     await this.#jobs.ready();
-    const job = await this.#jobs.read(key);
+    const record = currentOf((await this.#jobs.read(key))?.record);
+    const job = record ? { key, record } : await this.#jobs.read(deadKeyOf(key));
     return job && this.#infoOf(job);
   }
 
@@ -122,7 +113,7 @@ export class QueueClient {
     await jobs.ready();
     for (let after: string | undefined; ;) {
       const { listed, hasMore } = await jobs.list(state, { limit: PAGE_JOBS, after });
-      const wanted = listed.filter(({ key }) => state === "scheduled" || !isInternal(key));
+      const wanted = listed.filter(({ key }) => isShown(state, key));
       for (const [at, job] of (
         await mapConcurrent(wanted, ({ key }) => jobs.read(key))
       ).entries()) {
@@ -141,22 +132,25 @@ export class QueueClient {
     return readStats(this.#jobs);
   }
 
-  /** With `state`, it keeps a job that has another state by now. */
+  /** With `state`, it keeps a job that has another state by now. `"dead"` names the dead letter. */
   cancel(userKey: UserKey, state?: JobState): Promise<boolean> {
     const key = jobKeyOf(this.#access.name, userKey);
-    return this.#change(key, (job) => {
-      return job && job.state === (state ?? job.state) ? endItems(key, job) : [];
+    if (state === "dead") return this.#remove(deadKeyOf(key));
+    return this.#change([key], (stored) => {
+      const job = currentOf(stored);
+      return job && job.state === (state ?? job.state) ? this.#cancelItems(key) : [];
     });
   }
 
   replay(userKey: UserKey): Promise<boolean> {
     const key = jobKeyOf(this.#access.name, userKey);
-    return this.#change(key, (job) => {
-      if (job?.state !== "dead") return [];
-      const { id, value, base64, entryId } = job;
-      const record = inState(key, { id, value, base64 }, "ready", this.#jobs.nowMs);
-      // A new entry ID keeps the job from matching its old entry, which may still be in the list.
-      return [deleteItem(key), ...addItems(key, entryId ? this.#withEntry(key, record) : record)];
+    return this.#change([deadKeyOf(key), key], (letter, job) => {
+      if (letter === undefined) return [];
+      // Rule Q10: The merged job must keep the value that was enqueued last.
+      const later = job?.isStarted ? job.successor : job;
+      const { id = "", priority = 0 } = letter;
+      const added = { id, value: bytesOfPayload(later ?? letter), priority, ...AT_ONCE };
+      return [deleteItem(deadKeyOf(key)), ...this.#jobs.enqueueItems(key, added)];
     });
   }
 
@@ -169,37 +163,34 @@ export class QueueClient {
     checkNames("schedule", options, SCHEDULE_OPTIONS);
     const { timeZone = "UTC" } = options;
     const key = this.#scheduleKey(name);
-    const fields = { cron, timeZone, entryId: this.#isOrdered ? "any" : undefined };
-    const declared = { ...fields, ...payloadOf(encoded, key) };
+    const declared = { cron, timeZone, ...payloadOf(checkValueSize(encoded, key)) };
     await this.#jobs.ready();
     const first = await nextTimeOf(cron, timeZone, await this.#jobs.readTime());
     if (first === undefined) throw invalidOption("cron", "an expression with a future time", cron);
-    await this.#change(key, (old) => {
+    await this.#change([key], (old) => {
       // A process that starts must neither skip a time that is due, nor repeat one.
       const isSame = old?.cron === cron && old.timeZone === timeZone;
-      return [putItem(key, inState(key, declared, "scheduled", isSame ? old.at : first))];
+      return [putItem(key, inState(declared, "scheduled", isSame ? old.at : first))];
     });
   }
 
   unschedule(name: string): Promise<boolean> {
-    const key = this.#scheduleKey(name);
-    return this.#change(key, (schedule) => (schedule ? [deleteItem(key)] : []));
+    return this.#remove(this.#scheduleKey(name));
   }
 
   async work(handler: (job: Job<unknown>) => unknown, options: WorkOptions): Promise<void> {
     refuseInCallback(this.#access.name);
-    if (!this.#access.scope.isClosed) await new Worker(this.#access, handler, options).run();
+    if (this.#access.scope.isClosed) return;
+    await new Worker(this.#access, this.#statedLimit, handler, options).run();
   }
 
-  /** A plain key is its own tenant, so it needs no list. */
-  #keepsOrder(key: Key): boolean {
-    return this.#isOrdered && kindOf(key) === "tuple";
+  #cancelItems(key: Key): AtomicItem[] {
+    const cancel = commandItem(key, callOf(CANCEL_JOB_SIGNATURE, undefined));
+    return this.#jobs.needsList(key) ? [cancel, triggerItem(key)] : [cancel];
   }
 
-  #withEntry(key: Key, record: JobRecord): JobRecord {
-    const isDelayed = record.state === "delayed" || undefined;
-    const entryId = newId(this.#jobs.clock);
-    return inState(key, { ...record, entryId, isDelayed }, "waiting", record.at);
+  #remove(key: Key): Promise<boolean> {
+    return this.#change([key], (record) => (record ? [deleteItem(key)] : []));
   }
 
   #scheduleKey(name: string): Key {
@@ -207,44 +198,51 @@ export class QueueClient {
     return internalKey(jobKeyOf(this.#access.name, [name]), "schedule");
   }
 
-  /** Stores the writes that follow from a key's record. Returns false if there are none. */
+  /** Stores the writes that follow from the records of the keys. Returns false if there are none. */
   async #change(
-    key: Key,
-    itemsOf: (record: JobRecord | undefined) => readonly AtomicItem[],
-    options?: TransactionOptions,
+    keys: readonly Key[],
+    itemsOf: (...records: (JobRecord | undefined)[]) => readonly AtomicItem[],
   ): Promise<boolean> {
     await this.#jobs.ready();
     return startTransaction(
       this.#access,
       (attempt) => attempt,
       async (attempt) => {
-        const [stored] = await attempt.values(key);
-        const items = itemsOf(stored && decodeRecord(stored));
+        const values = await Promise.all(keys.map((key) => attempt.values(key)));
+        const items = itemsOf(...values.map(([stored]) => stored && decodeRecord(stored)));
         attempt.append(async () => items);
         return items.length > 0;
       },
-      options,
+      undefined,
     );
   }
 
-  #infoOf({ key, record }: StoredJob): JobInfo<unknown> {
+  #infoOf({ key, record }: Pick<StoredJob, "key" | "record">): JobInfo<unknown> {
     const { id = "", state, at, failures = 0, error, cron, timeZone } = record;
-    const shown = toUserKey(isInternal(key) ? tenantOf(key) : key);
+    const shown = shownKeyOf(key);
     return withValue({ key: shown, id, state, at, failures, error, cron, timeZone }, () => {
       return { value: decodeWith(this.#access.codec, bytesOfPayload(record), key) };
     });
   }
 }
 
-function checkTime(time: JobTime): { readonly delayMs: number; readonly at: number | undefined } {
+/** A job that was canceled no longer counts, although its handler may still run. */
+function currentOf(record: JobRecord | undefined): JobRecord | undefined {
+  return record?.state === "stopping" ? record.successor : record;
+}
+
+function checkTime(time: JobTime): Pick<NewJob, "delayMs" | "at" | "priority"> {
   checkNames("a job", time, TIME_OPTIONS);
-  const { delayMs = 0, at } = time;
+  const { delayMs = 0, at, priority = 0 } = time;
+  if (!(Number.isInteger(priority) && priority >= 0 && priority <= PRIORITY_MAX)) {
+    throw invalidOption("priority", `an integer from 0 to ${PRIORITY_MAX}`, priority);
+  }
   if (!(Number.isFinite(delayMs) && delayMs <= TTL_MS_MAX)) {
     throw invalidOption("delayMs", `a number up to ${TTL_MS_MAX}`, delayMs);
   }
-  if (at === undefined) return { delayMs: Math.max(0, Math.ceil(delayMs)), at };
+  if (at === undefined) return { delayMs: Math.max(0, Math.ceil(delayMs)), at, priority };
   if (time.delayMs !== undefined) throw invalidOption("delayMs", "used without at", delayMs);
   const atMs = at instanceof Date ? at.getTime() : at;
-  if (Number.isFinite(atMs)) return { delayMs: 0, at: Math.ceil(atMs) };
+  if (Number.isFinite(atMs)) return { delayMs: 0, at: Math.ceil(atMs), priority };
   throw invalidOption("at", "a valid Date, or the milliseconds since 1970", at);
 }

@@ -1,23 +1,39 @@
 /** The options and results of queues. */
+import type { JobState } from "../../../core/commands/job-record.ts";
 import type { TransactionOptions } from "../../request/call-options.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import type { StoreTransaction } from "../transaction.ts";
 
-/** Options for {@link Buckets.queue}. */
+export type { JobState };
+
+/**
+ * Options for {@link Buckets.queue}. The first handle of a queue declares them. Later handles can
+ * omit them, and are refused if they state others.
+ */
 export interface QueueOptions {
   /**
-   * The jobs that this handle enqueues run one at a time for each first key part, in the order in
-   * which they were committed. A job that is delayed or being retried holds up the later ones.
+   * The most jobs with the same first key part that run at once, across all workers. It is at most
+   * 64, and the default is no limit.
+   */
+  readonly tenantLimit?: number | undefined;
+  /**
+   * The tenant limit 1. The jobs then run in the order in which they were committed, and a job that
+   * is delayed or being retried holds up the later ones.
    */
   readonly ordered?: boolean | undefined;
 }
 
-/** When a job is due. The default is at once. */
+/** When a job runs. By default, it is due at once. */
 export interface JobTime {
   /** The time from now, in milliseconds. It excludes `at`. */
   readonly delayMs?: number | undefined;
   /** A date, or the milliseconds since 1970. */
   readonly at?: Date | number | undefined;
+  /**
+   * Of the ready jobs with the same first key part, or with plain keys, the highest priority starts
+   * first. It is an integer from 0, the default. A queue with a tenant limit refuses it.
+   */
+  readonly priority?: number | undefined;
 }
 
 /** Options for {@link Queue.enqueue}. */
@@ -31,23 +47,13 @@ export interface ScheduleOptions {
 
 /** The result of `tx.in(queue)`. Its writes take effect if the transaction commits. */
 export interface TransactionQueue<Input, K extends UserKey = UserKey> {
-  /** Like {@link Queue.enqueue}. It reads nothing, so it causes no conflict. */
+  /** Like {@link Queue.enqueue}. */
   enqueue(key: K, value: Input, time?: JobTime): void;
   /**
    * Like {@link Queue.cancel}. A later `enqueue` of the key in this transaction replaces the job.
    */
   cancel(key: K): void;
 }
-
-/**
- * - `delayed`: the job waits for its time, or for its next retry.
- * - `waiting`: the job is ordered, and has not started yet.
- * - `ready`: the job waits for a worker.
- * - `running`: a worker has claimed the job.
- * - `dead`: the job is a dead letter.
- * - `scheduled`: this is a schedule, and its key is `[name]`.
- */
-export type JobState = "delayed" | "waiting" | "ready" | "running" | "dead" | "scheduled";
 
 /** A job as it is stored. */
 export interface JobInfo<V, K extends UserKey = UserKey> {
@@ -83,7 +89,7 @@ export interface Job<V, K extends UserKey = UserKey> {
   readonly id: string;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
-  /** Aborted if the worker loses the lease, the attempt times out, or the store is closed. */
+  /** Aborted by a cancel, the loss of the lease, the timeout, or the closing of the store. */
   readonly signal: AbortSignal;
   /**
    * Runs a transaction that also completes the job, so its writes take effect once. It fails if the
@@ -93,7 +99,7 @@ export interface Job<V, K extends UserKey = UserKey> {
 }
 
 /** Options for {@link Queue.work}. */
-export interface WorkOptions<K extends UserKey = UserKey> {
+export interface WorkOptions<K extends UserKey = UserKey, V = unknown> {
   /**
    * The number of jobs that this worker runs at once. The default is 16. The jobs of one first key
    * part get at most half of what the others leave free.
@@ -109,6 +115,18 @@ export interface WorkOptions<K extends UserKey = UserKey> {
   readonly leaseMs?: number | undefined;
   /** How long a dead letter is kept. The default is 14 days. */
   readonly deadLetterTtlMs?: number | undefined;
+  /**
+   * How long a job whose value the codec rejects is left to other workers, such as those of a newer
+   * version, before it becomes a dead letter. The default is 10 minutes.
+   */
+  readonly undecodableMs?: number | undefined;
+  /**
+   * Runs in the transaction that makes a job a dead letter, so its writes take effect once. It does
+   * not run for a value that no worker has decoded.
+   */
+  readonly onFinalFailure?:
+    | ((tx: StoreTransaction, job: FinalFailure<V, K>) => unknown)
+    | undefined;
   /** Stops the worker once its running jobs have ended. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -118,6 +136,15 @@ export interface WorkOptions<K extends UserKey = UserKey> {
   readonly onError?: ((failure: JobFailure<K>) => unknown) | undefined;
 }
 
+/** The job of {@link WorkOptions.onFinalFailure}. */
+export interface FinalFailure<V, K extends UserKey = UserKey> extends Pick<
+  Job<V, K>,
+  "key" | "value" | "id"
+> {
+  /** What the last attempt has thrown. */
+  readonly error: unknown;
+}
+
 /** The argument of {@link WorkOptions.onError}. */
 export interface JobFailure<K extends UserKey = UserKey> {
   /**
@@ -125,9 +152,18 @@ export interface JobFailure<K extends UserKey = UserKey> {
    * - `dead-letter`: the job has become a dead letter.
    * - `lease-lost`: the job was canceled, or another worker may be running it.
    * - `after-completion`: the handler has thrown after its call of `complete`.
+   * - `undecodable`: the codec rejects the job's value, so the job is left to other workers.
+   * - `final-failure`: `onFinalFailure` has thrown, so the job is not a dead letter yet.
    * - `outage`: the cluster has failed a request. This uses up no retry.
    */
-  readonly type: "retry" | "dead-letter" | "lease-lost" | "after-completion" | "outage";
+  readonly type:
+    | "retry"
+    | "dead-letter"
+    | "lease-lost"
+    | "after-completion"
+    | "undecodable"
+    | "final-failure"
+    | "outage";
   /** What the handler or the store has thrown. */
   readonly error: unknown;
   /** The key of the job, if the failure concerns one. */

@@ -3,6 +3,7 @@
  * the queue has a new entry. The response has the entry only if it is small, and the journal is on
  * only while some worker is idle.
  */
+import { decodeRecord } from "../../../core/commands/job-record.ts";
 import type { NodeId } from "../../../core/model/node-id.ts";
 import { FROM_NOW } from "../../../core/journal/reads.ts";
 import { onlyDotOf } from "../../../core/model/causality/simple-overwrite.ts";
@@ -10,7 +11,6 @@ import { versionOfDot } from "../../../core/model/crdt/key-version.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { decodeEntries } from "../../../core/journal/entry.ts";
 import { pause } from "../named-consumer.ts";
-import { decodeRecord } from "./job-record.ts";
 import type { JobStore, StoredJob } from "./job-store.ts";
 
 const LEASE_MS = 3_000;

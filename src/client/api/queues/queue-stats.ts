@@ -1,10 +1,10 @@
 /** The statistics of a queue, from a bounded number of positions in its index. */
+import { isInternalKey, type JobState } from "../../../core/commands/job-record.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
-import { toUserKey, type UserKey } from "../../request/user-key.ts";
-import { isInternal, tenantOf } from "./job-record.ts";
+import type { UserKey } from "../../request/user-key.ts";
 import { afterLane, type JobStore, type Listed } from "./job-store.ts";
-import type { JobState } from "./queue-contract.ts";
+import { shownKeyOf } from "./job-writes.ts";
 
 /** The result of {@link Queue.stats}. */
 export interface QueueStats<K extends UserKey = UserKey> {
@@ -34,6 +34,7 @@ export const JOB_STATES: readonly JobState[] = [
   "waiting",
   "ready",
   "running",
+  "stopping",
   "dead",
   "scheduled",
 ];
@@ -41,6 +42,11 @@ export const JOB_STATES: readonly JobState[] = [
 const COUNTED = { pages: 10, limit: 1_000 };
 /** Ready jobs are sorted by time only within a lane, so further pages each start at a new lane. */
 const SAMPLED = { pages: 32, limit: 32 };
+
+/** The triggers of tenants have states too, but are not jobs. */
+export function isShown(state: JobState, key: Key): boolean {
+  return state === "scheduled" || state === "dead" || !isInternalKey(key);
+}
 
 export async function readStats(jobs: JobStore): Promise<QueueStats> {
   const surveys = await Promise.all(JOB_STATES.map((state) => survey(jobs, state)));
@@ -59,7 +65,7 @@ export async function readStats(jobs: JobStore): Promise<QueueStats> {
     counts: counts as QueueStats["counts"],
     capped: surveys.filter(({ isCapped }) => isCapped).map(({ state }) => state),
     oldestDue: oldest && {
-      key: toUserKey(isInternal(oldest.key) ? tenantOf(oldest.key) : oldest.key),
+      key: shownKeyOf(oldest.key),
       state: oldest.state,
       ageMs: Math.floor(nowMs - oldest.at),
     },
@@ -97,7 +103,7 @@ async function survey(jobs: JobStore, state: JobState): Promise<StateSurvey> {
         : { limit: COUNTED.limit, after: last?.position },
     );
     for (const each of listed) {
-      if (state !== "scheduled" && isInternal(each.key)) continue;
+      if (!isShown(state, each.key)) continue;
       if (!isCapped) keys.add(each.key);
       found.push(each);
     }

@@ -31,14 +31,14 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
   /** The name of the queue, and of its bucket. */
   readonly name: string;
   readonly #access: BucketAccess<unknown>;
-  readonly #isOrdered: boolean;
+  readonly #statedLimit: number | undefined;
   #loaded: Promise<QueueClient> | undefined = undefined;
 
   /** Used by {@link Buckets.queue}. Call that method instead. */
-  constructor(access: BucketAccess<unknown>, isOrdered: boolean) {
+  constructor(access: BucketAccess<unknown>, statedLimit?: number) {
     this.name = access.name;
     this.#access = access;
-    this.#isOrdered = isOrdered;
+    this.#statedLimit = statedLimit;
   }
 
   /** Returns this queue with a narrower type of keys, like {@link Bucket.withKeys}. */
@@ -47,15 +47,15 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /**
-   * Adds a job. It returns false, and changes nothing, if the key has a job or a dead letter. The
-   * key is free again once its job has completed.
+   * Makes a run of the key start later. If the key's job has not started, the two are merged into
+   * one, which has this value and the earlier time. Otherwise the run follows that job.
    */
-  async enqueue(key: K, value: Input, options: EnqueueOptions = {}): Promise<boolean> {
+  async enqueue(key: K, value: Input, options: EnqueueOptions = {}): Promise<void> {
     const encoded = this.#encode(key, value);
     return (await this.#client).enqueue(key, encoded, options);
   }
 
-  /** Returns the job or the dead letter that has this key. */
+  /** Returns the job of this key, or else its dead letter. */
   async get(key: K): Promise<JobInfo<V, K> | undefined> {
     return (await this.#client).get(key) as Promise<JobInfo<V, K> | undefined>;
   }
@@ -75,8 +75,8 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /**
-   * Removes a job, or discards a dead letter. Returns false if the key has neither. A running job
-   * can no longer complete, and its signal is aborted when its worker renews the lease.
+   * Removes the job of a key and its successor, and returns whether there was one. A running job
+   * can no longer complete, and its signal is aborted.
    */
   async cancel(key: K): Promise<boolean> {
     return (await this.#client).cancel(key);
@@ -87,6 +87,11 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
    */
   async replay(key: K): Promise<boolean> {
     return (await this.#client).replay(key);
+  }
+
+  /** Removes the dead letter of a key, and returns whether there was one. */
+  async discard(key: K): Promise<boolean> {
+    return (await this.#client).cancel(key, "dead");
   }
 
   /**
@@ -114,7 +119,7 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
    * of processes can do so. A job completes when the handler returns, and is retried if it throws.
    * The handler runs at least once, and the writes of {@link Job.complete} take effect once.
    */
-  async work(handler: (job: Job<V, K>) => unknown, options: WorkOptions<K> = {}): Promise<void> {
+  async work(handler: (job: Job<V, K>) => unknown, options: WorkOptions<K, V> = {}): Promise<void> {
     if (this.#access.scope.isClosed) throw closed();
     return (await this.#client).work(
       handler as (job: Job<unknown>) => unknown,
@@ -136,7 +141,7 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
 
   get #client(): Promise<QueueClient> {
     return (this.#loaded ??= import("./queue-client.ts").then(
-      ({ QueueClient }) => new QueueClient(this.#access, this.#isOrdered),
+      ({ QueueClient }) => new QueueClient(this.#access, this.#statedLimit),
     ));
   }
 

@@ -1,93 +1,47 @@
 /**
  * One attempt at a job, from its claim to the write that records how it has ended.
  *
- * Every write of the attempt depends on the claim. Once another worker has taken the job, or it was
- * canceled, none of them takes effect. The lease decides only when another worker may take the job,
- * so the writes of `complete` act once even if clocks are wrong or the process pauses.
+ * Rule Q3: Every write of the attempt depends on the claim. Once another worker has taken the job,
+ * or it was canceled, none of them takes effect. The lease decides only when another worker may
+ * take the job, so the writes of `complete` act once even if clocks are wrong or the process pauses.
  */
+import { assert } from "../../../core/base/assert.ts";
+import type { JobRecord } from "../../../core/commands/job-record.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
-import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
 import { invalidOption } from "../../request/call-options.ts";
-import { decodeWith } from "../../request/codec.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import { outsideCallback } from "../../request/running-callback.ts";
 import { toUserKey } from "../../request/user-key.ts";
 import { pause } from "../named-consumer.ts";
 import { startTransaction } from "../run-transaction.ts";
 import { type StoreTransaction, Transaction } from "../transaction.ts";
-import {
-  bytesOfPayload,
-  endItems,
-  inState,
-  internalKey,
-  type JobRecord,
-  leaseItems,
-  putItem,
-  releaseItems,
-  triggerItem,
-} from "./job-record.ts";
-import { isOutage, type JobStore, type StoredJob } from "./job-store.ts";
-import type { Job, JobFailure, WorkOptions } from "./queue-contract.ts";
-
-export type WorkSettings = {
-  readonly [Name in keyof Omit<WorkOptions, "signal" | "onError">]-?: number;
-};
-
-/** What an attempt needs of its worker. */
-export interface JobContext {
-  readonly jobs: JobStore;
-  readonly settings: WorkSettings;
-  report(type: JobFailure["type"], error: unknown, key?: Key): void;
-}
+import { JobError } from "./job-error.ts";
+import { type Decoded, type JobContext, messageOf, recordFailure } from "./job-failure.ts";
+import { hasJobChanged, isOutage } from "./job-store.ts";
+import { type JobFields, stepItems } from "./job-writes.ts";
+import type { Job } from "./queue-contract.ts";
 
 /** How an attempt has ended. An interruption is not the job's fault, so it uses up no retry. */
 type Outcome =
   | { readonly kind: "returned" }
   | { readonly kind: "failed" | "interrupted" | "lost"; readonly error: unknown };
 
-export const BACKOFF_MS_MAX = 3_600_000;
 export const OUTAGE_PAUSE_MS = 1_000;
 const RENEWALS_PER_LEASE = 3;
-const MESSAGE_LENGTH_MAX = 600;
-
-/** Returns the writes that record a failed attempt, and what they mean for the job. */
-export function afterFailure(
-  { jobs, settings }: JobContext,
-  { key, record }: Pick<StoredJob, "key" | "record">,
-  error: unknown,
-  isRetryable: boolean,
-): { readonly type: "retry" | "dead-letter"; readonly items: readonly AtomicItem[] } {
-  const failures = (record.failures ?? 0) + 1;
-  const failed = { ...record, failures, error: messageOf(error) };
-  if (failures > settings.retries || !isRetryable) {
-    const letter = putItem(key, inState(key, failed, "dead", jobs.nowMs), settings.deadLetterTtlMs);
-    return { type: "dead-letter", items: endItems(key, record, letter) };
-  }
-  // The random part keeps jobs that have failed together from returning together.
-  const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);
-  const at = jobs.nowMs + Math.ceil(Math.min(settings.backoffMs * factor, BACKOFF_MS_MAX));
-  return { type: "retry", items: [putItem(key, inState(key, failed, "delayed", at))] };
-}
-
-export function messageOf(error: unknown): string {
-  const { message = error } = Object(error) as { readonly message?: unknown };
-  const text =
-    typeof message === "string" ? message : `the handler threw a value of type ${typeof error}`;
-  return text.slice(0, MESSAGE_LENGTH_MAX);
-}
 
 export class RunningJob {
+  readonly key: Key;
   readonly #context: JobContext;
-  readonly #key: Key;
-  /** The job as this attempt has last stored it. It is undefined once the claim has ended. */
-  #held: StoredJob | undefined;
+  /** The job as this attempt has claimed it. */
+  readonly #record: JobRecord;
+  /** The condition of every write of this attempt. */
+  readonly #claimed: JobFields;
+  /** It is false once the claim is known to have ended. */
+  #isHeld = true;
   /** The lease counts from before its write was sent, so it ends here first. */
   #leaseEndsAt: number;
   #cancelLeaseTimers: readonly (() => void)[] = [];
   /** The calls of `complete` and the write of the outcome run one at a time. */
   #lastTurn: Promise<unknown> = Promise.resolve();
-  /** Those writes wait for the last renewal, because they need the version that it stores. */
-  #renewal: Promise<void> | undefined = undefined;
   /** Whether a commit of `complete` may be what has ended the claim. */
   #isCommitting = false;
   #completion: "done" | { readonly error: unknown } | undefined = undefined;
@@ -97,39 +51,34 @@ export class RunningJob {
   /** It is created on first use, because that costs more than the rest of a short job. */
   #abort: AbortController | undefined = undefined;
 
-  constructor(context: JobContext, claimed: StoredJob, sentAt: number) {
+  constructor(context: JobContext, key: Key, record: JobRecord, sentAt: number) {
+    assert(record.claim !== undefined && record.isStarted === true, "a job runs without a claim");
     this.#context = context;
-    this.#key = claimed.key;
-    this.#held = claimed;
+    this.key = key;
+    this.#record = record;
+    this.#claimed = { state: "running", claim: record.claim };
     this.#leaseEndsAt = sentAt + context.settings.leaseMs;
   }
 
   /** Runs the handler, and records the outcome. It does not wait for a handler that is aborted. */
-  async run(handler: (job: Job<unknown>) => unknown): Promise<void> {
+  async run(handler: (job: Job<unknown>) => unknown, decoded: Decoded): Promise<void> {
     const { jobs, settings } = this.#context;
     const cancelTimeout = jobs.clock.after(settings.timeoutMs, () => {
       const problem = `the attempt has taken longer than ${settings.timeoutMs} ms`;
       const remedy = "Raise the option timeoutMs of work, or split the job";
       this.#end({ kind: "failed", error: new GrammeError("TIMED_OUT", problem, { remedy }) }, true);
     });
-    const { record } = this.#held!;
     this.#startLeaseTimers();
-    const isDecoded = this.#start(handler);
+    if ("value" in decoded) this.#start(handler, decoded.value);
+    else this.interrupt(decoded.error);
     await this.#ended;
     cancelTimeout();
-    await this.#inTurn(() => this.#record(isDecoded));
-    const isRemoved = this.#held === undefined && this.#completion !== "done";
+    const isRecorded = await this.#inTurn(() => this.#recordOutcome());
     this.#release();
-    // If this fails, the tenant's next job starts when the lease expires.
-    if (isRemoved && record.entryId !== undefined) await this.#freeTenant(record).catch(() => {});
-  }
-
-  /** Lets the next ordered job start, after this one was canceled. */
-  async #freeTenant(record: JobRecord): Promise<void> {
-    const [{ jobs }, key] = [this.#context, this.#key];
-    const lease = await jobs.read(internalKey(key, "lease"));
-    if (lease?.record.claim !== record.claim) return;
-    await jobs.write(lease, [...releaseItems(key, record), triggerItem(key)]);
+    if (isRecorded) return;
+    // The job may have been canceled. If this step fails, another follows when the lease expires.
+    const canceled = { ...this.#claimed, state: "stopping" } as const;
+    await jobs.step(jobs.endOf(this.key, this.#record, canceled)).catch(() => {});
   }
 
   /** Aborts the handler, and gives the job back. */
@@ -137,22 +86,19 @@ export class RunningJob {
     this.#end({ kind: "interrupted", error }, true);
   }
 
-  /** Returns false if the codec rejects the value. */
-  #start(handler: (job: Job<unknown>) => unknown): boolean {
-    const { record } = this.#held!;
-    let value: unknown;
-    try {
-      value = decodeWith(this.#context.jobs.access.codec, bytesOfPayload(record), this.#key);
-    } catch (error) {
-      this.#end({ kind: "failed", error });
-      return false;
-    }
+  /** Aborts the handler if the job is stopping. */
+  async checkCancellation(): Promise<void> {
+    const record = (await this.#context.jobs.read(this.key))?.record;
+    if (record?.state === "stopping" && record.claim === this.#record.claim) this.#lose();
+  }
+
+  #start(handler: (job: Job<unknown>) => unknown, value: unknown): void {
     const signal = (): AbortSignal => (this.#abort ??= new AbortController()).signal;
     const job: Job<unknown> = {
-      key: toUserKey(this.#key),
+      key: toUserKey(this.key),
       value,
-      id: record.id!,
-      attempt: (record.failures ?? 0) + 1,
+      id: this.#record.id!,
+      attempt: (this.#record.failures ?? 0) + 1,
       get signal() {
         return signal();
       },
@@ -171,7 +117,6 @@ export class RunningJob {
         (error: unknown) => end({ kind: "failed", error }),
       );
     }
-    return true;
   }
 
   #end(outcome: Outcome, aborts = false): void {
@@ -194,30 +139,28 @@ export class RunningJob {
   async #complete<Result>(
     body: (tx: StoreTransaction) => Result | PromiseLike<Result>,
   ): Promise<Result> {
-    const { access } = this.#context.jobs;
+    const { jobs } = this.#context;
     if (this.#completion === "done") {
       throw new GrammeError("INVALID_ARGUMENT", "the job has already completed");
     }
     try {
       if (typeof body !== "function") throw invalidOption("the callback", "a function", body);
       const result = await startTransaction(
-        access,
+        jobs.access,
         (attempt) => attempt,
         async (attempt) => {
-          if (this.#isCommitting) await outsideCallback(() => this.#reread());
+          this.#isCommitting = false;
+          this.#throwUnlessHeld();
           // These come first, so that `body` can enqueue a job with the same key.
-          const { key, record } = this.#heldOrThrow();
-          attempt.append(async () => [...endItems(key, record), ...releaseItems(key, record)]);
+          const end = jobs.endOf(this.key, this.#record, this.#claimed);
+          attempt.append(async () => stepItems(end, true));
           // An attempt that is aborted must neither commit, nor wait for `body` to return.
-          const returned = Promise.resolve(body(new Transaction(attempt, access)));
+          const returned = Promise.resolve(body(new Transaction(attempt, jobs.access)));
           const value = await Promise.race([
             returned,
             this.#ended.then(() => this.#throwIfAborted()).then(() => returned),
           ]);
-          // The commit fails if another worker has taken the job. This check comes last, because
-          // each renewal during `body` changes the version.
-          await this.#renewal;
-          attempt.addCheck({ key, version: this.#heldOrThrow().version });
+          this.#throwUnlessHeld();
           this.#isCommitting = true;
           return value;
         },
@@ -226,88 +169,66 @@ export class RunningJob {
       this.#completion = "done";
       this.#release();
       return result;
-    } catch (error) {
+    } catch (thrown) {
+      const hasChanged = hasJobChanged(thrown);
+      const error = hasChanged ? leaseLost(this.key) : thrown;
       this.#completion = { error };
       this.#isCommitting = false;
-      if (this.#held === undefined) this.#lose();
+      if (hasChanged || !this.#isHeld) this.#lose();
       throw error;
     }
   }
 
-  /** After a conflict of the commit, finds out whether the job has another claim or version. */
-  async #reread(): Promise<void> {
-    this.#isCommitting = false;
-    await this.#renewal;
-    const before = this.#held;
-    const current = await this.#context.jobs.read(this.#key);
-    // A renewal that has ended meanwhile knows better.
-    if (before !== undefined && this.#held === before) this.#hold(current, before);
-  }
-
-  #hold(current: StoredJob | undefined, before: StoredJob): void {
-    this.#held = current?.record.claim === before.record.claim ? current : undefined;
-  }
-
-  #heldOrThrow(): StoredJob {
-    if (!this.#checkLease()) throw leaseLost(this.#key);
+  #throwUnlessHeld(): void {
+    if (!this.#checkLease()) throw leaseLost(this.key);
     this.#throwIfAborted();
-    return this.#held!;
   }
 
-  async #record(isDecoded: boolean): Promise<void> {
-    const [context, key, completion] = [this.#context, this.#key, this.#completion];
+  /** Returns false if the outcome has had no effect. */
+  async #recordOutcome(): Promise<boolean> {
+    const [context, key, completion] = [this.#context, this.key, this.#completion];
     let outcome = this.#outcome!;
     if (completion === "done") {
       if (outcome.kind === "failed") context.report("after-completion", outcome.error, key);
-      return;
+      return true;
     }
     // The job must not complete without its writes, even if the handler has caught their error.
     if (outcome.kind === "returned" && completion) outcome = { kind: "failed", ...completion };
-    if (outcome.kind === "lost") return context.report("lease-lost", outcome.error, key);
-    const error = "error" in outcome ? outcome.error : undefined;
-    const isInterrupted = outcome.kind === "interrupted";
-    let type: JobFailure["type"] | undefined;
-    const itemsOf = (record: JobRecord): readonly AtomicItem[] => {
-      if (outcome.kind === "returned") return endItems(key, record);
-      if (isInterrupted) return [putItem(key, inState(key, record, "ready", context.jobs.nowMs))];
-      if (isOutage(error)) {
-        type = "outage";
-        const [waiting, at] = [
-          { ...record, error: messageOf(error) },
-          context.jobs.nowMs + OUTAGE_PAUSE_MS,
-        ];
-        return [putItem(key, inState(key, waiting, "delayed", at))];
-      }
-      const failure = afterFailure(context, { key, record }, error, isDecoded);
-      type = failure.type;
-      return failure.items;
-    };
-    await this.#renewal;
-    const isStored = await this.#write((record) => [
-      ...itemsOf(record),
-      ...releaseItems(key, record),
-    ]);
-    if (!isStored) context.report("lease-lost", error ?? leaseLost(key), key);
-    else if (type !== undefined) context.report(type, error, key);
+    if (outcome.kind !== "lost" && (await this.#write(() => this.#store(outcome)))) return true;
+    context.report("lease-lost", "error" in outcome ? outcome.error : leaseLost(key), key);
+    return false;
   }
 
-  /** Repeats a write through outages while the lease lasts. Returns false if it has no effect. */
-  async #write(itemsOf: (record: JobRecord) => readonly AtomicItem[]): Promise<boolean> {
-    const { jobs } = this.#context;
-    while (this.#held !== undefined) {
-      const held = this.#held;
+  async #store(outcome: Outcome): Promise<boolean> {
+    const [context, key, record, expected] = [this.#context, this.key, this.#record, this.#claimed];
+    const { jobs } = context;
+    if (outcome.kind === "returned") return jobs.step(jobs.endOf(key, record, expected));
+    if (outcome.kind === "interrupted") {
+      return jobs.step({ key, expected, change: { state: "ready", at: jobs.nowMs } });
+    }
+    const { error } = outcome;
+    if (error instanceof JobError || !isOutage(error)) {
+      return recordFailure(context, { key, record, expected }, error);
+    }
+    const at = jobs.nowMs + OUTAGE_PAUSE_MS;
+    const change = { state: "delayed", at, error: messageOf(error) } as const;
+    const isStored = await jobs.step({ key, expected, change });
+    if (isStored) context.report("outage", error, key);
+    return isStored;
+  }
+
+  /** Repeats a step through outages while the lease lasts. Returns false if it has no effect. */
+  async #write(step: () => Promise<boolean>): Promise<boolean> {
+    const { clock } = this.#context.jobs;
+    while (this.#isHeld) {
       try {
-        const version = await jobs.write(held, itemsOf(held.record));
-        // A renewal that ends after the attempt must not start the lease timers again.
-        if (this.#held === undefined) break;
-        // A renewal whose outcome was unknown may have changed the version, but not the claim.
-        this.#hold(version ? { ...held, version } : await jobs.read(held.key), held);
-        if (version !== undefined) return true;
+        if (await step()) return true;
+        this.#isHeld = false;
       } catch (error) {
-        this.#context.report("outage", error, held.key);
+        this.#context.report("outage", error, this.key);
         if (!isOutage(error) || this.#outcome?.kind === "interrupted") break;
-        if (jobs.clock.now() + OUTAGE_PAUSE_MS >= this.#leaseEndsAt) break;
-        await pause(jobs.clock, OUTAGE_PAUSE_MS);
+        if (clock.now() + OUTAGE_PAUSE_MS >= this.#leaseEndsAt) break;
+        await pause(clock, OUTAGE_PAUSE_MS);
       }
     }
     return false;
@@ -319,7 +240,7 @@ export class RunningJob {
     const renewInMs = leftMs - settings.leaseMs + settings.leaseMs / RENEWALS_PER_LEASE;
     for (const cancel of this.#cancelLeaseTimers) cancel();
     this.#cancelLeaseTimers = [
-      jobs.clock.after(Math.max(0, renewInMs), () => void (this.#renewal = this.#renew())),
+      jobs.clock.after(Math.max(0, renewInMs), () => void this.#renew()),
       jobs.clock.after(Math.max(0, leftMs), () => this.#lose()),
     ];
   }
@@ -329,30 +250,33 @@ export class RunningJob {
     const { jobs } = this.#context;
     const { leaseMs } = this.#context.settings;
     let sentAt = 0;
-    const isRenewed = await this.#write((record) => {
+    const isRenewed = await this.#write(() => {
       sentAt = jobs.clock.now();
-      return leaseItems(this.#key, { ...record, at: jobs.nowMs + leaseMs }, leaseMs);
+      const change = { at: jobs.nowMs + leaseMs };
+      return jobs.step({ key: this.key, expected: this.#claimed, change });
     });
-    if (this.#held === undefined && !this.#isCommitting) this.#lose();
-    if (!isRenewed) return;
+    const mayHaveCompleted = this.#isCommitting || this.#completion === "done";
+    if (!this.#isHeld && !mayHaveCompleted) this.#lose();
+    // A renewal that ends after the attempt must not start the lease timers again.
+    if (!isRenewed || !this.#isHeld) return;
     this.#leaseEndsAt = sentAt + leaseMs;
     this.#startLeaseTimers();
   }
 
   /** After a pause of the process, other code may run before the timer of the lease. */
   #checkLease(): boolean {
-    if (this.#held === undefined) return false;
+    if (!this.#isHeld) return false;
     if (this.#context.jobs.clock.now() < this.#leaseEndsAt) return true;
     this.#lose();
     return false;
   }
 
   #lose(): void {
-    this.#end({ kind: "lost", error: leaseLost(this.#key) }, true);
+    this.#end({ kind: "lost", error: leaseLost(this.key) }, true);
   }
 
   #release(): void {
-    this.#held = undefined;
+    this.#isHeld = false;
     for (const cancel of this.#cancelLeaseTimers) cancel();
   }
 }

@@ -5,10 +5,19 @@
  *     delayed ──── its time ──▶ ready ── claim ──▶ running ── returns ──▶ removed
  *        ▲        waiting ──── the head ─────────▶    │
  *        └──────── throws, or the lease expires ──────┴── no retry left ──▶ dead
+ *                                       a cancel ───────▶ stopping ── aborted ──▶ removed
  *
  * One loop claims ready jobs. One loop for each state with a time moves the jobs whose time has
  * come. Every step is a conditional write, so workers need to know nothing of each other.
  */
+import { assert } from "../../../core/base/assert.ts";
+import {
+  bytesOfPayload,
+  inState,
+  isInternalKey,
+  type JobRecord,
+  tenantOf,
+} from "../../../core/commands/job-record.ts";
 import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import { AFTER_ALL, entryAt } from "../../../core/model/buckets/index-entry.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
@@ -22,29 +31,29 @@ import { toUserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
 import { pause } from "../named-consumer.ts";
 import { AvailableJobs, type AvailablePage } from "./available-jobs.ts";
-import { advanceOrder } from "./job-order.ts";
 import {
-  addItems,
-  deleteItem,
-  inState,
-  isInternal,
-  leaseItems,
-  newId,
-  putItem,
-  tenantOf,
-} from "./job-record.ts";
-import { afterLane, isOutage, JobStore, type Listed, type StoredJob } from "./job-store.ts";
+  BACKOFF_MS_MAX,
+  decode,
+  type JobContext,
+  makeDeadLetter,
+  messageOf,
+  recordFailure,
+  type WorkSettings,
+} from "./job-failure.ts";
+import { JobError } from "./job-error.ts";
+import { advanceOrder, joinList } from "./job-order.ts";
+import {
+  afterLane,
+  AT_ONCE,
+  isOutage,
+  JobStore,
+  type Listed,
+  type StoredJob,
+} from "./job-store.ts";
+import { asRead, deleteItem, newId, putItem, stepItems } from "./job-writes.ts";
 import type { Job, JobFailure, WorkOptions } from "./queue-contract.ts";
 import { QueueSignal } from "./queue-signal.ts";
-import {
-  afterFailure,
-  BACKOFF_MS_MAX,
-  type JobContext,
-  messageOf,
-  OUTAGE_PAUSE_MS,
-  RunningJob,
-  type WorkSettings,
-} from "./running-job.ts";
+import { OUTAGE_PAUSE_MS, RunningJob } from "./running-job.ts";
 import { nextTimeOf } from "./schedules.ts";
 
 /** A timer of Node.js cannot be longer than 24 days. */
@@ -56,11 +65,17 @@ const SETTINGS: Record<keyof WorkSettings, readonly [initial: number, min: numbe
   timeoutMs: [15 * 60_000, 1, TIMER_MS_MAX],
   leaseMs: [30_000, 1_000, TIMER_MS_MAX],
   deadLetterTtlMs: [14 * 86_400_000, 1, TTL_MS_MAX],
+  undecodableMs: [10 * 60_000, 0, TTL_MS_MAX],
 };
-const OPTIONS: ReadonlySet<string> = new Set([...Object.keys(SETTINGS), "signal", "onError"]);
+const OPTIONS: ReadonlySet<string> = new Set([
+  ...Object.keys(SETTINGS),
+  "signal",
+  "onError",
+  "onFinalFailure",
+]);
 
 /** The states with a time. While the queue is busy, each is listed at this interval. */
-const LIST_GAP_MS = { delayed: 50, scheduled: 200, running: 500 } as const;
+const LIST_GAP_MS = { delayed: 50, scheduled: 200, running: 500, stopping: 2_000 } as const;
 type TimedState = keyof typeof LIST_GAP_MS;
 
 /** Nothing sleeps longer, so a jump of the cluster's time delays a job by at most this. */
@@ -73,6 +88,10 @@ const FULL_MS = 500;
 /** A closing store waits this long for its jobs to be given back. Otherwise their leases expire. */
 const CLOSE_MS = 2_000;
 const SPREAD_MAX = 16;
+/** A worker with running jobs looks for canceled ones at this interval. */
+const CANCEL_CHECK_MS = 400;
+/** A worker reads a job that it cannot decode again after this, because a merge may change it. */
+const REJECTION = { forMs: 30_000, keysMax: 100_000 };
 /** A job whose lease has expired this often may be what ends its workers. */
 const SUSPECT_EXPIRIES = 2;
 
@@ -101,6 +120,7 @@ class Wakeup {
 export class Worker implements JobContext {
   readonly jobs: JobStore;
   readonly settings: WorkSettings;
+  readonly onFinalFailure: WorkOptions["onFinalFailure"];
   readonly #access: BucketAccess<unknown>;
   readonly #handler: (job: Job<unknown>) => unknown;
   readonly #options: WorkOptions;
@@ -112,9 +132,15 @@ export class Worker implements JobContext {
     delayed: new Wakeup(),
     scheduled: new Wakeup(),
     running: new Wakeup(),
+    stopping: new Wakeup(),
   };
-  /** The keys that are being claimed or run, and how many of them each tenant has. */
+  /** Cancels the timer of the next check for canceled jobs, while there are running ones. */
+  #cancelWatch: (() => void) | undefined = undefined;
+  /** The keys that this worker leaves to others, each until a time of its monotonic clock. */
+  readonly #rejected: Map<Key, number> = new Map();
+  /** The keys that are being claimed or run, and how many places they and each tenant have. */
   readonly #taken: Set<Key> = new Set();
+  #takenCount = 0;
   readonly #tenants: Map<Key, number> = new Map();
   readonly #running: Map<RunningJob, Promise<void>> = new Map();
   /** The ready jobs before this position have had their turn in the current cycle. */
@@ -131,15 +157,17 @@ export class Worker implements JobContext {
 
   constructor(
     access: BucketAccess<unknown>,
+    statedLimit: number | undefined,
     handler: (job: Job<unknown>) => unknown,
     options: WorkOptions,
   ) {
     if (typeof handler !== "function") throw invalidOption("the handler", "a function", handler);
     this.settings = settingsOf(options);
+    this.onFinalFailure = options.onFinalFailure;
     this.#access = access;
     this.#handler = handler;
     this.#options = options;
-    this.jobs = new JobStore(access.whileClosing());
+    this.jobs = new JobStore(access.whileClosing(), statedLimit);
     this.#signal = new QueueSignal(this.jobs, this.#stopping.signal, () => this.#wakeAll());
     this.#available = new AvailableJobs(this.jobs, {
       stopping: this.#stopping.signal,
@@ -171,6 +199,7 @@ export class Worker implements JobContext {
       .then(() => this.#available.drain())
       .then(() => Promise.all(this.#running.values()));
     await ended;
+    this.#cancelWatch?.();
     signal?.removeEventListener("abort", this.#stop);
     feeds.delete(entry);
     if (this.#failure !== undefined) throw this.#failure.error;
@@ -219,7 +248,7 @@ export class Worker implements JobContext {
   // Ready jobs
 
   get #freeCount(): number {
-    return this.settings.concurrency - this.#taken.size;
+    return this.settings.concurrency - this.#takenCount;
   }
 
   /** A tenant leaves as many places free as it has, so its slow jobs never fill the worker. */
@@ -232,6 +261,7 @@ export class Worker implements JobContext {
     const count = (this.#tenants.get(tenant) ?? 0) + change;
     if (count === 0) this.#tenants.delete(tenant);
     else this.#tenants.set(tenant, count);
+    this.#takenCount += change;
     if (change > 0) this.#taken.add(key);
     else this.#taken.delete(key);
   }
@@ -266,6 +296,7 @@ export class Worker implements JobContext {
       if (this.#freeCount === 0) break;
       last = each;
       if (this.#taken.has(each.key) || !this.#hasRoom(each.key) || !isAvailable(each)) continue;
+      if ((this.#rejected.get(each.key) ?? 0) > this.jobs.clock.now()) continue;
       this.#count(each.key, 1);
       chosen.push(each);
     }
@@ -292,7 +323,18 @@ export class Worker implements JobContext {
     this.#after = undefined;
     if (this.#needsAnotherCycle) return;
     this.#signal.request();
-    await ready.wait(this.jobs.clock, Infinity);
+    await ready.wait(this.jobs.clock, this.#forgetRejections());
+  }
+
+  /** Forgets the rejected jobs whose time is up, and returns how long to wait for the next one. */
+  #forgetRejections(): number {
+    const now = this.jobs.clock.now();
+    let waitMs = Infinity;
+    for (const [key, until] of this.#rejected) {
+      if (until <= now) this.#rejected.delete(key);
+      waitMs = Math.min(waitMs, until - now);
+    }
+    return waitMs;
   }
 
   /** Starts the job for which a key stands, or frees its place. Returns whether it did anything. */
@@ -300,55 +342,126 @@ export class Worker implements JobContext {
     let ended: Promise<void> | undefined;
     const start = async (job: StoredJob): Promise<boolean> => {
       ended = (await this.#claim(job))?.ended;
-      return ended !== undefined;
+      if (ended === undefined) return false;
+      // The job gets the place of its trigger, which may have more jobs to start meanwhile.
+      this.#count(key, -1);
+      this.#count(job.key, 1);
+      void ended.then(() => (this.#count(job.key, -1), this.#wakeups.ready.set()));
+      return true;
+    };
+    const take = (job: StoredJob): Promise<boolean> => {
+      // Rule Q7: The producer may not know of the queue's tenant limit yet.
+      const needsEntry = job.record.entryId === undefined && this.jobs.needsList(key);
+      return needsEntry ? joinList(this.jobs, job) : start(job);
     };
     try {
-      // The claim checks the version, so an outdated job of the signal only leads to the read.
-      const signaled = isInternal(key) ? undefined : this.#signal.takeJob(key);
-      if (signaled !== undefined && (await start(signaled))) return true;
+      // The step has a condition, so an outdated job of the signal only leads to the read.
+      const signaled = isInternalKey(key) ? undefined : this.#signal.takeJob(key);
+      if (signaled !== undefined && (await take(signaled))) return true;
       const job = await this.jobs.read(key);
       if (job?.record.state !== "ready") return false;
-      if (!isInternal(key)) return await start(job);
+      if (!isInternalKey(key)) return await take(job);
       await advanceOrder(this.jobs, job, start);
       return true;
     } finally {
       if (ended === undefined) this.#count(key, -1);
-      void ended?.then(() => {
-        this.#count(key, -1);
-        this.#wakeups.ready.set();
-      });
     }
   }
 
   async #claim(job: StoredJob): Promise<{ readonly ended: Promise<void> } | undefined> {
-    const { clock, nowMs } = this.jobs;
-    const {
-      key,
-      record: { id = newId(clock), expiries = 0 },
-    } = job;
+    const { jobs } = this;
+    const { key, record: read } = job;
+    assert(read.state === "ready" || read.state === "waiting", "a {} job is claimed", read.state);
+    let decoded = decode(jobs, key, read);
+    if ("error" in decoded) return this.#reject(job, decoded.error).then(() => undefined);
     // Suspects run one at a time, so one job that ends its worker makes no other a dead letter.
-    const isSuspect = expiries >= SUSPECT_EXPIRIES;
+    const isSuspect = (read.expiries ?? 0) >= SUSPECT_EXPIRIES;
     if (isSuspect && this.#runsSuspect) return undefined;
-    const leased = inState(key, job.record, "running", nowMs + this.settings.leaseMs);
-    const [record, sentAt] = [{ ...leased, id, claim: newId(clock) }, clock.now()];
+    const sentAt = jobs.clock.now();
     this.#runsSuspect ||= isSuspect;
-    const items = leaseItems(key, record, this.settings.leaseMs);
-    let version: StoredJob["version"] | undefined;
+    let record: JobRecord | undefined;
     try {
-      version = await this.jobs.write(job, items);
+      record = await this.#storeClaim(job);
     } finally {
-      if (isSuspect && version === undefined) this.#runsSuspect = false;
+      if (isSuspect && record === undefined) this.#runsSuspect = false;
     }
-    this.#hasLostClaim ||= version === undefined;
-    if (version === undefined) return undefined;
-    const running = new RunningJob(this, { key, record, version }, sentAt);
+    this.#hasLostClaim ||= record === undefined;
+    if (record === undefined) return undefined;
+    if (record.merges !== read.merges) decoded = decode(jobs, key, record);
+    const running = new RunningJob(this, key, record, sentAt);
     if (this.#access.scope.isClosed) running.interrupt(closed());
-    const ended = running.run(this.#handler).finally(() => {
+    const ended = running.run(this.#handler, decoded).finally(() => {
       this.#running.delete(running);
       if (isSuspect) this.#runsSuspect = false;
     });
     this.#running.set(running, ended);
+    if (this.#cancelWatch === undefined) this.#watchCancels();
     return { ended };
+  }
+
+  /** Returns the job as the claim has stored it, or undefined if another step has come first. */
+  async #storeClaim({ key, record }: StoredJob): Promise<JobRecord | undefined> {
+    const { jobs } = this;
+    const at = jobs.nowMs + this.settings.leaseMs;
+    const claim = newId(jobs.clock);
+    const change = { state: "running", at, claim, isStarted: true, rejectedAt: undefined } as const;
+    const merges = await jobs.send(stepItems({ key, expected: asRead(record), change }, false));
+    if (merges === undefined) return undefined;
+    if (merges === (record.merges ?? 0)) return { ...record, ...change };
+    // Rule Q2: An enqueue has replaced the value since it was read.
+    const claimed = (await jobs.read(key))?.record;
+    if (claimed?.claim !== claim) return undefined;
+    if (claimed.state === "running") return claimed;
+    await jobs.step(jobs.endOf(key, claimed, asRead(claimed)));
+    return undefined;
+  }
+
+  /** Leaves a job that the codec rejects to other workers, or makes it a dead letter. */
+  async #reject({ key, record }: StoredJob, thrown: unknown): Promise<void> {
+    const { jobs } = this;
+    const { merges, rejectedAt } = record;
+    const expected = { ...asRead(record), merges, rejectedAt };
+    const { undecodableMs } = this.settings;
+    const leftMs = undecodableMs - (rejectedAt === undefined ? 0 : jobs.reachedMs - rejectedAt);
+    // The codec of a consumer's queue has jobs that no worker can decode.
+    const { cause } = thrown as Error;
+    const isPermanent = cause instanceof JobError && cause.permanent;
+    const error = isPermanent ? (cause.cause ?? cause) : thrown;
+    // Rule Q12: A worker of a newer version may be able to decode the job, so it stays ready.
+    if (leftMs <= 0 || isPermanent) {
+      const failed = { ...record, failures: (record.failures ?? 0) + 1, error: messageOf(error) };
+      await makeDeadLetter(this, { key, record: failed, expected }, error);
+      return;
+    }
+    if (this.#rejected.size >= REJECTION.keysMax) this.#rejected.clear();
+    this.#rejected.set(key, jobs.clock.now() + Math.min(leftMs, REJECTION.forMs));
+    if (rejectedAt !== undefined) return;
+    const isFirst = await jobs.step({ key, expected, change: { rejectedAt: jobs.nowMs } });
+    if (isFirst) this.report("undecodable", error, key);
+  }
+
+  /** Aborts the handlers of canceled jobs. It goes on while a stopping worker ends its jobs. */
+  #watchCancels(): void {
+    this.#cancelWatch = undefined;
+    if (this.#running.size === 0) return;
+    this.#cancelWatch = this.jobs.clock.after(CANCEL_CHECK_MS, () => {
+      // The renewals report an outage, and find a cancel that this check has missed.
+      void this.#checkCancels()
+        .catch(() => {})
+        .then(() => this.#watchCancels());
+    });
+  }
+
+  async #checkCancels(): Promise<void> {
+    for (let after: string | undefined; this.#running.size > 0;) {
+      const query = { limit: INDEX_PAGE_MAX, after, mayBePartial: true };
+      const { listed, hasMore } = await this.jobs.list("stopping", query);
+      const keys = new Set(listed.map(({ key }) => key));
+      const listedJobs = [...this.#running.keys()].filter(({ key }) => keys.has(key));
+      await Promise.allSettled(listedJobs.map((job) => job.checkCancellation()));
+      if (!hasMore) return;
+      after = listed.at(-1)!.position;
+    }
   }
 
   // Jobs with a time
@@ -401,35 +514,33 @@ export class Worker implements JobContext {
     const job = await jobs.read(key);
     if (job?.record.state !== state || job.record.at > dueMs) return false;
     const { record } = job;
-    const isValid = !Number.isNaN(record.at);
-    if (state === "delayed" && isValid) {
-      return !!(await jobs.write(job, [putItem(key, inState(key, record, "ready", record.at))]));
-    }
-    if (state === "scheduled" && isValid) return this.#enqueueOccurrence(job);
+    if (state === "scheduled") return this.#enqueueOccurrence(job);
+    // A trigger has no ID, and each of its writes replaces it.
+    if (isInternalKey(key))
+      return jobs.write(job, [putItem(key, inState(record, "ready", record.at))]);
+    // Rule Q5: The condition has the time, so a lease that has been renewed does not expire.
+    const expected = asRead(record);
+    if (state === "delayed") return jobs.step({ key, expected, change: { state: "ready" } });
+    if (state === "stopping") return jobs.step(jobs.endOf(key, record, expected));
     const problem = "the lease has expired, because the worker has ended, paused or been cut off";
-    const error = isValid
-      ? new GrammeError("TIMED_OUT", problem, { remedy: "", key })
-      : new GrammeError("INVALID_ARGUMENT", "the field at of a job must be a number", { key });
-    const expired = { key, record: { ...record, expiries: (record.expiries ?? 0) + 1 } };
-    const { type, items } = afterFailure(this, expired, error, isValid);
-    if ((await jobs.write(job, items)) === undefined) return false;
-    this.report(type, error, key);
-    return true;
+    const error = new GrammeError("TIMED_OUT", problem, { remedy: "", key });
+    const expired = { ...record, expiries: (record.expiries ?? 0) + 1 };
+    return recordFailure(this, { key, record: expired, expected }, error);
   }
 
   /** One write enqueues the job and advances the schedule, so each time has one job. */
   async #enqueueOccurrence(schedule: StoredJob): Promise<boolean> {
     const { jobs } = this;
-    const { at, cron, timeZone, entryId, value, base64 } = schedule.record;
+    const { at, cron, timeZone } = schedule.record;
     const key = (tenantOf(schedule.key) + encodePart(at)) as Key;
-    const job = { id: newId(jobs.clock), entryId: entryId && newId(jobs.clock), value, base64 };
+    const value = bytesOfPayload(schedule.record);
+    const job = { id: newId(jobs.clock), value, priority: 0, ...AT_ONCE };
     const next = await nextTimeOf(cron!, timeZone!, Math.max(at, jobs.reachedMs));
     const advance =
       next === undefined
         ? deleteItem(schedule.key)
         : putItem(schedule.key, { ...schedule.record, at: next });
-    const items = addItems(key, inState(key, job, entryId ? "waiting" : "ready", at));
-    return !!(await jobs.write(schedule, [advance, ...items]));
+    return jobs.write(schedule, [advance, ...jobs.enqueueItems(key, job)]);
   }
 }
 
@@ -440,9 +551,11 @@ function afterTenant({ key, position }: Listed): string {
 
 function settingsOf(options: WorkOptions): WorkSettings {
   checkNames("work", options, OPTIONS);
-  const { signal, onError = warn } = options;
-  checkOptions("get", { signal });
-  if (typeof onError !== "function") throw invalidOption("onError", "a function", onError);
+  checkOptions("get", { signal: options.signal });
+  for (const name of ["onError", "onFinalFailure"] as const) {
+    const { [name]: callback = warn } = options;
+    if (typeof callback !== "function") throw invalidOption(name, "a function", callback);
+  }
   const entries = Object.entries(SETTINGS).map(([name, [initial, min, max]]) => {
     const value = options[name as keyof WorkSettings] ?? initial;
     if (value >= min && value <= max && Math.floor(value) === value) return [name, value];
@@ -458,6 +571,8 @@ export function warn(queue: string, { type, error }: JobFailure): void {
     "dead-letter": `has a new dead letter (see gramme queue list ${queue} --state dead)`,
     "lease-lost": "has given up a job",
     "after-completion": "has completed a job whose handler then failed",
+    undecodable: "leaves a job that it cannot decode to other workers",
+    "final-failure": "will repeat onFinalFailure, which has thrown",
     outage: "will try again",
   };
   process.emitWarning(`queue ${queue} ${events[type]}: ${messageOf(error)}`);

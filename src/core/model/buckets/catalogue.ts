@@ -14,6 +14,7 @@ import {
   type IndexChanges,
   type IndexDefinitions,
   INDEXES_MAX,
+  isQueue,
 } from "./index-definition.ts";
 import { bucketOf, checkKey, type Key } from "../keys/key.ts";
 import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
@@ -85,6 +86,8 @@ export interface BucketSettings {
   readonly indexes?: IndexDefinitions;
   /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. */
   readonly database?: number;
+  /** The most jobs of one tenant that a queue runs at once. With 1, the queue is ordered. */
+  readonly tenantLimit?: number;
 }
 
 /** How much of a bucket's journal each member keeps. It removes the oldest entries first. */
@@ -118,6 +121,7 @@ export const SETTING_NAMES = [
   "journal",
   "indexes",
   "database",
+  "tenantLimit",
 ] as const;
 /** Every layout carries the whole catalogue. At this limit it has about 100 KiB at most. */
 export const DECLARED_BUCKETS_MAX = 1_024;
@@ -127,6 +131,8 @@ export const JOURNAL_BYTES_DEFAULT: number = 256 * 1024 * 1024;
 /** The longest retention of a journal is a year. */
 export const JOURNAL_RETENTION_MS_MAX: number = 366 * 24 * 60 * 60 * 1000;
 export const REPLICAS_MAX = 16;
+/** A worker reads this many jobs of a tenant whenever one of them is added or ends. */
+export const TENANT_LIMIT_MAX = 64;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
 
@@ -248,6 +254,7 @@ export class Catalogue {
   /** The latest `logFenceMs` of any bucket. */
   readonly logFenceMs: number;
   readonly hasIndexes: boolean;
+  readonly hasQueues: boolean;
   /** The bucket of each Redis database. */
   readonly databases: readonly string[];
   /** The same for the Redis Cluster listener, which has only database 0. */
@@ -276,6 +283,7 @@ export class Catalogue {
     this.databases = [...DATABASE_OF_BUCKET].map(([bucket, at]) => mapped.get(at) ?? bucket);
     this.clusterDatabases = [mapped.get(0) ?? CLUSTER_DATABASE_BUCKET];
     this.hasIndexes = this.entries.some(([, { indexes }]) => indexes !== undefined);
+    this.hasQueues = this.entries.some(([, settings]) => isQueue(settings));
     for (const [bucket, { indexes = {} }] of this.entries) {
       const unique = Object.entries(indexes).filter(([, each]) => each.unique === true);
       if (unique.length > 0) this.#uniqueIndexes.set(bucket, Object.fromEntries(unique));
@@ -604,6 +612,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
       checkKey(bucket, "any") ??
       checkSettings(settings) ??
       checkKind(bucket, settings) ??
+      checkQueue(bucket, settings) ??
       checkGroup(bucket, settings) ??
       checkDatabase(bucket, settings, entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
@@ -612,6 +621,24 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     previous = bucket;
   }
   return undefined;
+}
+
+/** Rule Q9: These settings would remove jobs, or let writes replace them. */
+function checkQueue(bucket: string, settings: BucketSettings): string | undefined {
+  const { ttlMs, policy, database, tenantLimit } = settings;
+  if (!isQueue(settings)) {
+    return tenantLimit === undefined ? undefined : "only a queue can have a tenantLimit";
+  }
+  const conflict =
+    (ttlMs !== undefined && "a ttlMs") ||
+    (policy === "lru" && "the policy lru") ||
+    (database !== undefined && "a Redis database") ||
+    (!rulesFor(bucket, settings).isLinearizable && "the kind dynamo");
+  if (!conflict) return checkCount("tenantLimit", tenantLimit, TENANT_LIMIT_MAX);
+  return (
+    `bucket ${bucket} cannot both be a queue and have ${conflict}, which would lose jobs: ` +
+    "give the queue and the bucket different names"
+  );
 }
 
 function checkGroup(bucket: string, { group, sharded }: BucketSettings): string | undefined {

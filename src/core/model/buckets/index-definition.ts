@@ -27,7 +27,7 @@ export const PARTITION_KEY_PATH = "@partitionKey";
 /** A bucket that has this index is a queue. See docs/internals/queues.md. */
 export const QUEUE_INDEX = "queue";
 export const QUEUE_INDEXES: IndexDefinitions = {
-  [QUEUE_INDEX]: { paths: ["state", "lane", "at"] },
+  [QUEUE_INDEX]: { paths: ["state", "lane", "rank", "at"] },
 };
 const INDEX_PATHS_MAX = 4;
 export const INDEX_PATH_LENGTH_MAX = 100;

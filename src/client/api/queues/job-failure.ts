@@ -1,0 +1,135 @@
+/** Records a failed attempt: the job is delayed for its retry, or becomes a dead letter. */
+import { bytesOfPayload, inState, type JobRecord } from "../../../core/commands/job-record.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
+import { decodeWith } from "../../request/codec.ts";
+import { toUserKey } from "../../request/user-key.ts";
+import { startTransaction } from "../run-transaction.ts";
+import { Transaction } from "../transaction.ts";
+import { JobError } from "./job-error.ts";
+import { hasJobChanged, isOutage, type JobStore } from "./job-store.ts";
+import { deadKeyOf, type JobFields, type JobStep, putItem, stepItems } from "./job-writes.ts";
+import type { JobFailure, WorkOptions } from "./queue-contract.ts";
+
+export type WorkSettings = {
+  readonly [Name in Exclude<keyof WorkOptions, "signal" | `on${string}`>]-?: number;
+};
+
+/** What the steps of a job need of its worker. */
+export interface JobContext {
+  readonly jobs: JobStore;
+  readonly settings: WorkSettings;
+  readonly onFinalFailure: WorkOptions["onFinalFailure"];
+  report(type: JobFailure["type"], error: unknown, key?: Key): void;
+}
+
+export interface FailedJob {
+  readonly key: Key;
+  readonly record: JobRecord;
+  /** The condition of the step that records the failure. */
+  readonly expected: JobFields;
+}
+
+export type Decoded = { readonly value: unknown } | { readonly error: unknown };
+
+export const BACKOFF_MS_MAX = 3_600_000;
+const MESSAGE_LENGTH_MAX = 600;
+
+/** Stores and reports a failure. It returns false, and does neither, if the job has changed. */
+export async function recordFailure(
+  context: JobContext,
+  job: FailedJob,
+  error: unknown,
+): Promise<boolean> {
+  const { jobs, settings, onFinalFailure } = context;
+  const { key, record, expected } = job;
+  const { delayMs, permanent = false } = error instanceof JobError ? error : {};
+  const failures = (record.failures ?? 0) + 1;
+  const fields = { failures, expiries: record.expiries, error: messageOf(error) };
+  const failed = { ...job, record: { ...record, ...fields } };
+  if (permanent || failures > settings.retries) {
+    if (onFinalFailure === undefined) return makeDeadLetter(context, failed, error);
+    // Rule Q11: A worker that cannot decode the value leaves the final failure to one that can.
+    const decoded = decode(jobs, key, record);
+    if ("value" in decoded) return failFinally(context, failed, error, decoded.value);
+  }
+  // The random part keeps jobs that have failed together from returning together.
+  const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);
+  const pauseMs = delayMs ?? Math.min(settings.backoffMs * factor, BACKOFF_MS_MAX);
+  const retry = { ...fields, state: "delayed", at: jobs.nowMs + Math.ceil(pauseMs) } as const;
+  // Only an ordered job keeps its place in the list of its tenant until its retry.
+  const step =
+    jobs.tenantLimit === 1
+      ? { key, expected, change: retry }
+      : { ...jobs.endOf(key, record, expected), change: { ...retry, entryId: undefined } };
+  if (!(await jobs.step(step))) return false;
+  context.report("retry", error, key);
+  return true;
+}
+
+export async function makeDeadLetter(
+  context: JobContext,
+  job: FailedJob,
+  error: unknown,
+): Promise<boolean> {
+  if (!(await context.jobs.step(deadLetterStep(context, job)))) return false;
+  context.report("dead-letter", error, job.key);
+  return true;
+}
+
+/** Rule Q10: The dead letter has its own key, so that it holds up no later job. */
+function deadLetterStep({ jobs, settings }: JobContext, job: FailedJob): JobStep {
+  const { id, value, base64, priority, failures, error } = job.record;
+  const letter = inState({ id, value, base64, priority, failures, error }, "dead", jobs.nowMs);
+  const end = jobs.endOf(job.key, job.record, job.expected);
+  const put = putItem(deadKeyOf(job.key), letter, settings.deadLetterTtlMs);
+  return { ...end, others: [put, ...end.others!] };
+}
+
+/** Rule Q11: The dead letter and the writes of `onFinalFailure` are one transaction. */
+async function failFinally(
+  context: JobContext,
+  job: FailedJob,
+  error: unknown,
+  value: unknown,
+): Promise<boolean> {
+  const { jobs, settings, onFinalFailure } = context;
+  const { key, record, expected } = job;
+  try {
+    await startTransaction(
+      jobs.access,
+      (attempt) => attempt,
+      (attempt) => {
+        attempt.append(async () => stepItems(deadLetterStep(context, job), true));
+        const failed = { key: toUserKey(key), value, id: record.id!, error };
+        return onFinalFailure!(new Transaction(attempt, jobs.access), failed);
+      },
+      undefined,
+    );
+  } catch (thrown) {
+    if (hasJobChanged(thrown)) return false;
+    if (isOutage(thrown)) throw thrown;
+    // The job stays as if its worker had died, so it fails again when this lease expires.
+    if (!(await jobs.step({ key, expected, change: { at: jobs.nowMs + settings.leaseMs } }))) {
+      return false;
+    }
+    context.report("final-failure", thrown, key);
+    return true;
+  }
+  context.report("dead-letter", error, key);
+  return true;
+}
+
+export function decode({ access }: JobStore, key: Key, record: JobRecord): Decoded {
+  try {
+    return { value: decodeWith(access.codec, bytesOfPayload(record), key) };
+  } catch (error) {
+    return { error };
+  }
+}
+
+export function messageOf(error: unknown): string {
+  const { message = error } = Object(error) as { readonly message?: unknown };
+  const text =
+    typeof message === "string" ? message : `the handler threw a value of type ${typeof error}`;
+  return text.slice(0, MESSAGE_LENGTH_MAX);
+}

@@ -1,0 +1,517 @@
+/** The rules that keep the promise of a queue. See docs/internals/safety-rules.md. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { JobError } from "#src/client/api/queues/job-error.ts";
+import { JobStore } from "#src/client/api/queues/job-store.ts";
+import type {
+  Job,
+  JobFailure,
+  JobTime,
+  WorkOptions,
+} from "#src/client/api/queues/queue-contract.ts";
+import { sleep } from "#src/client/request/clock.ts";
+import type { Codec } from "#src/client/request/codec.ts";
+import { json } from "#src/client/request/json-codec.ts";
+import type { UserKey } from "#src/client/request/user-key.ts";
+import type { JobState } from "#src/core/commands/job-record.ts";
+import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
+import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
+import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { simulatedStores } from "../../support/scenarios/simulated-store.ts";
+
+const KEY = ["ada", "reply"];
+const [LEASE_MS, HOUR_MS] = [30_000, 3_600_000];
+const CUT = { isOneWay: false, drops: true };
+const never = (): Promise<never> => new Promise(() => {});
+
+/** The codec of a worker that does not know the kind of job that starts with "new". */
+const OLD_CODEC: Codec<string> = {
+  ...json<string>(),
+  decode: (bytes) => {
+    const value = json<string>().decode(bytes);
+    return value.startsWith("new") ? assert.fail("unknown kind") : value;
+  },
+};
+
+async function start(tenantLimit?: number) {
+  const jobs = { indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
+  const sim = new Simulation({ seed: 1, nodes: 3, partitions: 16, buckets: { jobs } });
+  const { time, connect, finish } = simulatedStores(sim);
+  await time.run(1_000);
+  const { db } = connect();
+  const queue = db.queue<string>("jobs");
+  /** Every attempt of every worker, in the order of their starts. */
+  const started: Job<string>[] = [];
+  const returns: (() => void)[] = [];
+  /** Returns when the test calls the function with the attempt's position in `returns`. */
+  const held = (): Promise<void> =>
+    new Promise((resolve) => (returns[started.length - 1] = resolve));
+  const work = (
+    handler: (job: Job<string>) => unknown = () => {},
+    options: WorkOptions<UserKey, string> = {},
+    codec?: Codec<string>,
+  ) => {
+    const worker = { ...connect(), failures: [] as JobFailure["type"][] };
+    const onError = ({ type }: JobFailure): unknown => worker.failures.push(type);
+    const run = (job: Job<string>): unknown => (started.push(job), handler(job));
+    void worker.db.queue<string>("jobs", codec).work(run, { onError, ...options });
+    return worker;
+  };
+  const until = async (withinMs: number, isDone: () => boolean): Promise<void> => {
+    await time.run(withinMs, isDone);
+    assert.ok(isDone(), `${String(isDone)} is false after ${withinMs} ms`);
+  };
+  const collect = async <Item>(items: AsyncIterable<Item>): Promise<Item[]> => {
+    const all: Item[] = [];
+    for await (const item of items) all.push(item);
+    return all;
+  };
+  return {
+    ...{ time, db, queue, finish, work, until, started, returns, held },
+    enqueue: (value: string, at?: JobTime, key: UserKey = KEY) =>
+      finish(queue.enqueue(key, value, at)),
+    /** Lets the workers do what they can, and returns the values of all attempts so far. */
+    values: async (ms = 500) => (await time.run(ms), started.map(({ value }) => value)),
+    list: (state: JobState) => finish(collect(queue.list(state))),
+    keys: () => finish(collect(db.bucket("jobs").keys())),
+  };
+}
+
+/** Runs `first` just before the next write of a worker that has `text` in its change. */
+function beforeStep(t: TestContext, text: string, first: () => Promise<unknown>): void {
+  const send = Reflect.get(JobStore.prototype, "send");
+  let isDue = true;
+  async function delayed(this: JobStore, items: readonly AtomicItem[]) {
+    const { input } = (items[0] as { body: { input?: { change?: Uint8Array } } }).body;
+    if (isDue && Buffer.from(input?.change ?? []).includes(text)) {
+      isDue = false;
+      await first();
+    }
+    return send.call(this, items);
+  }
+  t.mock.method(JobStore.prototype, "send", delayed);
+}
+
+for (const limit of [undefined, 1, 2]) {
+  const withLimit = `with the tenant limit ${limit}`;
+
+  test(`rule Q1: enqueues behind a running job have one later run, ${withLimit}`, async () => {
+    const { db, queue, finish, enqueue, work, values, held, returns, started, keys } =
+      await start(limit);
+    for (let worker = 0; worker < 2; worker++) work(held);
+    await enqueue("first");
+    await values();
+    await enqueue("second");
+    await finish(db.transaction((tx) => tx.in(queue).enqueue(KEY, "third")));
+    assert.deepEqual(await values(), ["first"]);
+    returns[0]!();
+    assert.deepEqual(await values(), ["first", "third"]);
+    assert.deepEqual([started[0]!.id === started[1]!.id, started[1]!.attempt], [false, 1]);
+    returns[1]!();
+    assert.deepEqual([await values(), await keys()], [["first", "third"], []]);
+  });
+
+  test(`rule Q1: a retry keeps its value and its ID after an enqueue, ${withLimit}`, async () => {
+    const { enqueue, work, values, started } = await start(limit);
+    work(({ value, attempt }) => assert.ok(value !== "first" || attempt > 1));
+    await enqueue("first");
+    await values();
+    await enqueue("second");
+    assert.deepEqual(await values(2_000), ["first", "first", "second"]);
+    assert.equal(started[0]!.id, started[1]!.id);
+  });
+
+  test(`rule Q2: a merged job has the later value and the earlier time, ${withLimit}`, async () => {
+    const { enqueue, work, values } = await start(limit);
+    const delays = [
+      [0, HOUR_MS],
+      [HOUR_MS, 0],
+      [2_000, HOUR_MS],
+      [HOUR_MS, 2_000],
+      [0, 0],
+    ];
+    for (const [at, [earlier, later]] of delays.entries()) {
+      await enqueue("replaced", { delayMs: earlier }, [at, "key"]);
+      await enqueue(`${at}`, { delayMs: later }, [at, "key"]);
+    }
+    work();
+    assert.deepEqual((await values()).toSorted(), ["0", "1", "4"]);
+    assert.deepEqual((await values(2_000)).toSorted(), ["0", "1", "2", "3", "4"]);
+  });
+
+  test(`rule Q4: the successor runs after a dead letter, and at its own time, ${withLimit}`, async () => {
+    const { enqueue, work, values, held, returns, list } = await start(limit);
+    work(async ({ value }) => value === "first" && assert.fail(await held().then(() => "no")), {
+      retries: 0,
+    });
+    await enqueue("first");
+    await values();
+    await enqueue("second", { delayMs: 2_000 });
+    returns[0]!();
+    assert.deepEqual(await values(), ["first"]);
+    assert.deepEqual(await values(2_000), ["first", "second"]);
+    assert.deepEqual(
+      (await list("dead")).map(({ key, value }) => [key, value]),
+      [[KEY, "first"]],
+    );
+  });
+
+  test(`rule Q6: a cancel aborts the handler within a second, before the next run, ${withLimit}`, async () => {
+    const { queue, finish, enqueue, work, values, started, until, keys } = await start(limit);
+    const wasAborted: boolean[] = [];
+    const handler = ({ value }: Job<string>) => {
+      wasAborted.push(started[0]!.signal.aborted);
+      return value === "first" && never();
+    };
+    for (let worker = 0; worker < 2; worker++) work(handler);
+    await enqueue("first");
+    await values(2_100);
+    await enqueue("canceled too");
+    assert.deepEqual(
+      [await finish(queue.cancel(KEY)), await finish(queue.cancel(KEY))],
+      [true, false],
+    );
+    await enqueue("second");
+    assert.equal((await finish(queue.get(KEY)))?.value, "second");
+    await until(900, () => started[0]!.signal.aborted);
+    assert.deepEqual(
+      [await values(), wasAborted, await keys()],
+      [["first", "second"], [false, true], []],
+    );
+  });
+}
+
+test("rule Q2: a worker runs the value that was merged after it had read the job", async (t) => {
+  const { queue, enqueue, work, values } = await start();
+  await enqueue("first");
+  beforeStep(t, '"running"', () => queue.enqueue(KEY, "second"));
+  work();
+  assert.deepEqual(await values(), ["second"]);
+});
+
+test("rule Q2: a merged job keeps its place in an ordered queue", async () => {
+  const { enqueue, work, values } = await start(1);
+  await enqueue("replaced", {}, ["a", 1]);
+  await enqueue("second", {}, ["a", 2]);
+  await enqueue("first", {}, ["a", 1]);
+  work();
+  assert.deepEqual(await values(), ["first", "second"]);
+});
+
+test("a key that is enqueued all the time still runs, and its completions have no conflict", async () => {
+  const { time, db, queue, finish, work, values, started } = await start();
+  let callbacks = 0;
+  const { failures } = work((job) => job.complete(() => (callbacks++, sleep(20, time))));
+  const produce = async (): Promise<void> => {
+    for (let at = 0; at < 100; at++) {
+      await db.transaction((tx) => tx.in(queue).enqueue(KEY, `${at}`), { retries: 0 });
+    }
+  };
+  await finish(Promise.all([produce(), produce(), produce()]));
+  assert.ok(started.length > 2, `only ${started.length} runs`);
+  assert.deepEqual([(await values()).at(-1), callbacks, failures], ["99", started.length, []]);
+});
+
+test("rule Q3: a worker does not claim a job that has replaced the one that it read", async (t) => {
+  const { queue, enqueue, work, values } = await start();
+  await enqueue("first");
+  beforeStep(t, '"running"', () => queue.cancel(KEY).then(() => queue.enqueue(KEY, "second")));
+  work();
+  assert.deepEqual(await values(), ["second"]);
+});
+
+test("rule Q3: a job that was canceled a moment ago cannot complete", async () => {
+  const { db, queue, finish, enqueue, work, values } = await start();
+  const worker = work(async (job) => {
+    await queue.cancel(KEY);
+    await job.complete((tx) => tx.in(worker.db.bucket("data")).put("written", 1));
+  });
+  await enqueue("first");
+  assert.deepEqual([await values(), worker.failures], [["first"], ["lease-lost"]]);
+  assert.equal(await finish(db.bucket("data").get("written")), undefined);
+});
+
+test("rule Q3: a job that waits for its retry has no claim, so a cancel removes it at once", async () => {
+  const { queue, finish, enqueue, work, values, keys } = await start();
+  work(() => assert.fail(), { backoffMs: HOUR_MS });
+  await enqueue("first");
+  await values();
+  await finish(queue.cancel(KEY));
+  assert.deepEqual(await keys(), []);
+});
+
+test("rule Q5: a renewal that arrives late does not shorten the lease", async (t) => {
+  const { queue, finish, enqueue, work, values } = await start();
+  const send = t.mock.method(JobStore.prototype, "send");
+  work(never);
+  await enqueue("first");
+  await values(LEASE_MS / 3 + 500);
+  const renewal = send.mock.calls.at(-1)!;
+  await values(LEASE_MS / 3);
+  const before = (await finish(queue.get(KEY)))!.at;
+  await finish((renewal.this as JobStore).send(...renewal.arguments));
+  assert.equal((await finish(queue.get(KEY)))!.at, before);
+});
+
+test("rule Q5: a lease does not expire if it was renewed after a worker had read it", async (t) => {
+  const { time, enqueue, work, values } = await start();
+  const send = t.mock.method(JobStore.prototype, "send");
+  const first = work(never, { leaseMs: 3_000 });
+  await enqueue("first");
+  await values();
+  const claim = send.mock.calls.at(-1)!;
+  send.mock.restore();
+  first.backend.cut = CUT;
+  const jobs = claim.this as JobStore;
+  const { key } = claim.arguments[0][0]!;
+  beforeStep(t, '"delayed"', () => {
+    first.backend.cut = undefined;
+    return jobs.step({ key, expected: {}, change: { at: time.wallMs() + HOUR_MS } });
+  });
+  const { failures } = work();
+  assert.deepEqual([await values(6_000), failures], [["first"], []]);
+});
+
+test("rule Q6: a canceled job whose worker is cut off keeps its key until the lease ends", async () => {
+  const { queue, finish, enqueue, work, values } = await start();
+  const { backend } = work(never, { leaseMs: 5_000 });
+  await enqueue("first");
+  await values();
+  backend.cut = CUT;
+  work();
+  await finish(queue.cancel(KEY));
+  await enqueue("second");
+  assert.deepEqual(await values(4_000), ["first"]);
+  assert.deepEqual(await values(1_000), ["first", "second"]);
+});
+
+test("rule Q7: a tenant runs as many jobs as its limit allows, across all workers", async () => {
+  const { enqueue, work, values, held, returns } = await start(3);
+  await enqueue("delayed", { delayMs: HOUR_MS }, ["a", "delayed"]);
+  await enqueue("retried", {}, ["a", "retried"]);
+  const handler = ({ value }: Job<string>) => (value === "retried" ? assert.fail() : held());
+  for (let worker = 0; worker < 3; worker++) work(handler, { backoffMs: HOUR_MS });
+  await values();
+  for (let at = 0; at < 6; at++) await enqueue("a", {}, ["a", at]);
+  await enqueue("b", {}, ["b", 0]);
+  const count = async (): Promise<number> => (await values()).filter((each) => each === "a").length;
+  assert.deepEqual([await count(), (await values()).includes("b")], [3, true]);
+  returns[(await values()).indexOf("a")]!();
+  assert.equal(await count(), 4);
+});
+
+test("rule Q7: the successor of an ordered job keeps the place of its enqueue", async () => {
+  const { enqueue, work, values, held, returns } = await start(1);
+  work(({ value }) => value === "first" && held());
+  await enqueue("first");
+  await values();
+  await enqueue("second", {}, ["ada", "other"]);
+  await enqueue("third");
+  await enqueue("fourth", {}, ["ada", "last"]);
+  await values();
+  returns[0]!();
+  assert.deepEqual(await values(), ["first", "second", "third", "fourth"]);
+});
+
+test("rule Q7: the job of a producer that does not know of the limit waits for its turn", async (t) => {
+  const { enqueue, work, values, held, returns } = await start(1);
+  const unaware = t.mock.method(JobStore.prototype, "needsList", () => false);
+  for (const at of [1, 2]) await enqueue("job", {}, ["a", at]);
+  unaware.mock.restore();
+  work(held);
+  assert.deepEqual(await values(), ["job"]);
+  returns[0]!();
+  assert.deepEqual(await values(), ["job", "job"]);
+});
+
+test("rule Q8: a job that is added while a worker removes the trigger still runs", async (t) => {
+  const { queue, enqueue, work, values } = await start(1);
+  const write = Reflect.get(JobStore.prototype, "write");
+  let isDue = true;
+  async function delayed(this: JobStore, ...[trigger, items]: Parameters<typeof write>) {
+    if (isDue && items[0]!.operation === "mutate" && items[0]!.body.command.effect === "remove") {
+      isDue = false;
+      await queue.enqueue(["ada", 2], "second");
+    }
+    return write.call(this, trigger, items);
+  }
+  t.mock.method(JobStore.prototype, "write", delayed);
+  work();
+  await enqueue("first");
+  assert.deepEqual(await values(), ["first", "second"]);
+});
+
+test("rule Q8: a tenant goes on after more canceled jobs than a worker reads at once", async () => {
+  const { db, queue, finish, enqueue, work, values, held } = await start(2);
+  const numbers = [...Array(140).keys()];
+  const first = work(held, { concurrency: 64 });
+  for (const at of numbers) {
+    await enqueue(`${at}`, {}, ["a", at]);
+    if (at < 2) await values();
+  }
+  await values();
+  const canceled = numbers.slice(1, -1);
+  await finish(db.transaction((tx) => canceled.forEach((at) => tx.in(queue).cancel(["a", at]))));
+  assert.deepEqual([await values(1_500), first.failures], [["0", "1", "139"], ["lease-lost"]]);
+});
+
+test("rule Q9: a bucket with the name of a queue cannot replace or swallow a job", async () => {
+  const { db, finish, enqueue, work, values } = await start();
+  const [bucket, other] = [db.bucket("jobs"), db.bucket("data")];
+  await enqueue("job");
+  const writes = [
+    () => bucket.put(KEY, "record"),
+    () => bucket.put("free", "record"),
+    () => bucket.counter("free").add(),
+    () => bucket.update(KEY, () => "record"),
+    () => db.transaction((tx) => (tx.in(other).put("k", 1), tx.in(bucket).put(KEY, "record"))),
+  ];
+  for (const write of writes) await assert.rejects(finish<unknown>(write()), /is a queue/);
+  work();
+  assert.deepEqual([await values(), await finish(other.get("k"))], [["job"], undefined]);
+});
+
+test("rule Q9: a queue cannot have a setting that would lose its jobs", () => {
+  const catalogue = new Catalogue([["jobs", { indexes: QUEUE_INDEXES }]]);
+  const changes = [{ ttlMs: 1 }, { policy: "lru" }, { database: 1 }, { kind: "dynamo" }] as const;
+  for (const change of changes) {
+    assert.match(JSON.stringify(catalogue.with("jobs", change)), /would lose jobs/);
+    assert.ok(catalogue.with("other", change) instanceof Catalogue);
+  }
+  assert.match(JSON.stringify(catalogue.with("other", { tenantLimit: 1 })), /only a queue/);
+  assert.match(JSON.stringify(catalogue.with("jobs", { tenantLimit: 65 })), /from 1 to 64/);
+});
+
+for (const key of [KEY, "plain"]) {
+  test(`rule Q10: a dead letter holds up no later job of the key ${String(key)}`, async () => {
+    const { queue, finish, enqueue, work, values, list, keys } = await start();
+    work(({ value }) => assert.notEqual(value, "dies"), { retries: 0 });
+    for (const value of ["dies", "a", "b", "c"]) await enqueue(value, {}, key).then(() => values());
+    assert.deepEqual(await values(), ["dies", "a", "b", "c"]);
+    assert.deepEqual(
+      (await list("dead")).map((job) => [job.key, job.value]),
+      [[key, "dies"]],
+    );
+    assert.equal((await finish(queue.get(key)))?.state, "dead");
+    const results = [await finish(queue.cancel(key)), await finish(queue.discard(key))];
+    assert.deepEqual([results, await keys()], [[false, true], []]);
+  });
+}
+
+test("rule Q10: a replay does not replace the value of a later enqueue", async () => {
+  const { queue, finish, enqueue, work, values, list } = await start();
+  work(({ value }) => assert.notEqual(value, "dies"), { retries: 0 });
+  await enqueue("dies");
+  await values();
+  await enqueue("later", { delayMs: HOUR_MS });
+  assert.equal(await finish(queue.replay(KEY)), true);
+  assert.deepEqual([await values(), await list("dead")], [["dies", "later"], []]);
+});
+
+test("rule Q11: a refund commits with the dead letter, and neither without the other", async () => {
+  const { db, finish, enqueue, work, values, list } = await start();
+  let isBroken = true;
+  const worker = work(() => assert.fail("declined"), {
+    retries: 0,
+    leaseMs: 2_000,
+    onFinalFailure: (tx, { key, value }) => {
+      tx.in(worker.db.bucket("data")).counter([key[0]!, value]).add();
+      if (isBroken) throw new Error("broken");
+    },
+  });
+  const state = async () => {
+    const refunds = await finish(db.bucket("data").counter(["ada", "order"]).value());
+    return [refunds, (await list("dead")).length];
+  };
+  await enqueue("order");
+  await values();
+  assert.deepEqual([await state(), worker.failures], [[0, 0], ["final-failure"]]);
+  isBroken = false;
+  assert.deepEqual([await values(3_000), await state()], [["order"], [1, 1]]);
+});
+
+test("rule Q11: a worker that cannot decode an expired job does not skip its refund", async () => {
+  const { enqueue, work, values, list } = await start();
+  const refunded: string[] = [];
+  const onFinalFailure = (_: unknown, { value }: { value: string }) => refunded.push(value);
+  const options = { retries: 0, leaseMs: 1_000, onFinalFailure };
+  const { backend } = work(never, options);
+  await enqueue("new");
+  await values();
+  backend.cut = CUT;
+  work(never, options, OLD_CODEC);
+  await values(4_000);
+  assert.deepEqual(await list("dead"), []);
+  work(() => assert.fail(), options);
+  await values();
+  assert.deepEqual([refunded, (await list("dead")).length], [["new"], 1]);
+});
+
+for (const limit of [undefined, 1]) {
+  test(`rule Q12: old workers leave a new kind of job to a new one, with the limit ${limit}`, async () => {
+    const { enqueue, work, values, list, started } = await start(limit);
+    const old = [work(undefined, {}, OLD_CODEC), work(undefined, {}, OLD_CODEC)];
+    for (let at = 0; at < 40; at++) await enqueue("new", {}, at % 2 === 0 ? `${at}` : [at % 8, at]);
+    await enqueue("old", {}, "behind the others");
+    assert.deepEqual(await values(5_000), ["old"]);
+    work();
+    assert.deepEqual([(await values(2_000)).length, await list("dead")], [41, []]);
+    assert.deepEqual(new Set(started.map(({ attempt }) => attempt)), new Set([1]));
+    assert.deepEqual(new Set(old.flatMap(({ failures }) => failures)), new Set(["undecodable"]));
+  });
+}
+
+test("rule Q12: a job that no worker decodes becomes a dead letter after its time", async () => {
+  const { enqueue, work, values, list } = await start();
+  await enqueue("new");
+  await values(6_000);
+  const { failures, backend } = work(undefined, { undecodableMs: 5_000 }, OLD_CODEC);
+  await values(4_500);
+  assert.deepEqual([failures, backend.indexQueries < 100], [["undecodable"], true]);
+  await values(1_000);
+  assert.deepEqual([failures.at(-1), (await list("dead")).length], ["dead-letter", 1]);
+});
+
+test("rule Q12: a value that is merged into an undecodable job does not die with it", async (t) => {
+  const { queue, enqueue, work, values, list } = await start();
+  await enqueue("new");
+  const step = Reflect.get(JobStore.prototype, "step");
+  async function delayed(this: JobStore, ...args: Parameters<typeof step>) {
+    await queue.enqueue(KEY, "old");
+    return step.apply(this, args);
+  }
+  t.mock.method(JobStore.prototype, "step", delayed, { times: 1 });
+  work(undefined, { undecodableMs: 0 }, OLD_CODEC);
+  assert.deepEqual([await values(), await list("dead")], [["old"], []]);
+});
+
+test("a handler sets the time of its retry, or declares its failure permanent", async () => {
+  const { enqueue, work, values, list } = await start();
+  const { failures } = work(({ attempt }) => {
+    throw new JobError("refused", attempt === 1 ? { delayMs: 5_000 } : { permanent: true });
+  });
+  await enqueue("job");
+  assert.equal((await values(4_900)).length, 1);
+  assert.deepEqual([(await values()).length, failures], [2, ["retry", "dead-letter"]]);
+  assert.equal((await list("dead"))[0]!.error, "refused");
+});
+
+test("the job with the highest priority starts first, and a merge keeps the higher one", async () => {
+  const { enqueue, work, values } = await start();
+  for (const priority of [0, 5, 1, 9]) await enqueue(`${priority}`, { priority }, ["a", priority]);
+  await enqueue("still 9", {}, ["a", 9]);
+  await enqueue("now 7", { priority: 7 }, ["a", 1]);
+  work(undefined, { concurrency: 1 });
+  assert.deepEqual(await values(), ["still 9", "now 7", "5", "0"]);
+});
+
+test("a large job refuses a large successor, and accepts a small one", async () => {
+  const { enqueue, work, values } = await start();
+  const large = "x".repeat(600_000);
+  work(never);
+  await enqueue(large);
+  await values();
+  await assert.rejects(enqueue(large), { code: "VALUE_TOO_LARGE" });
+  await enqueue("small");
+});
