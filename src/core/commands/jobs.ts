@@ -114,7 +114,7 @@ function recordOf(input: NewJob, wallMs: number): JobRecord {
  */
 function merged(earlier: JobRecord | undefined, later: JobRecord): JobRecord {
   if (!earlier) return later;
-  const isLaterFirst = waitsForTime(earlier) && (!waitsForTime(later) || later.at < earlier.at);
+  const isLaterFirst = waitsForTime(earlier) && later.at < earlier.at;
   const { state, at, entryId, isDelayed } = isLaterFirst ? later : earlier;
   const priority = Math.max(earlier.priority ?? 0, later.priority ?? 0) || undefined;
   const merges = (earlier.merges ?? 0) + 1;

@@ -199,6 +199,16 @@ test("rule Q2: a merged job keeps its place in an ordered queue", async () => {
   assert.deepEqual(await values(), ["first", "second"]);
 });
 
+test("rule Q2: a delayed job whose time has come keeps its place in a merge", async () => {
+  const { enqueue, work, values } = await start(1);
+  await enqueue("replaced", { delayMs: 100 }, ["a", 1]);
+  await enqueue("second", {}, ["a", 2]);
+  await values();
+  await enqueue("first", {}, ["a", 1]);
+  work();
+  assert.deepEqual(await values(), ["first", "second"]);
+});
+
 test("a key that is enqueued all the time still runs, and its completions have no conflict", async () => {
   const { time, db, queue, finish, work, values, started } = await start();
   let callbacks = 0;
