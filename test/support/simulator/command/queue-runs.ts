@@ -9,7 +9,7 @@ import { formatCounts, formatFinding } from "./report.ts";
 const FAILURES_PRINTED_MAX = 20;
 
 export function queueOptionsOf(seed: number, { injected }: QueuePlan): QueueRunOptions {
-  return { ...drawQueueRun(seed), ...QUEUE_BUGS.get(injected ?? "")?.provoke };
+  return drawQueueRun(seed, QUEUE_BUGS.get(injected ?? "")?.provoke);
 }
 
 export async function checkedQueueRun(

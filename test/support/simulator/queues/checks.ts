@@ -7,12 +7,14 @@ import type { Finding } from "../runner/run.ts";
 import {
   type Attempt,
   type Call,
-  type Enqueue,
+  CODEC_ERROR,
   HANDLER_ERROR,
   occurrenceName,
   occurrenceTime,
+  PERMANENT_ERROR,
   type QueueHistory,
 } from "./history.ts";
+import { isBefore, latestDueAt, mayAct, Model, type ModelJob } from "./model.ts";
 import { SCHEDULE } from "./options.ts";
 
 type Cases = Generator<true | string>;
@@ -23,32 +25,18 @@ export const RECOVERY_MS = 7_000;
 const PROMPT_MS = 1_000;
 const QUEUE_ERRORS = /^TIMED_OUT: the (lease has expired|attempt has taken longer)/;
 
-/** An enqueue, and what has become of its job. */
-interface ModelJob extends Enqueue {
-  readonly attempts: readonly Attempt[];
-  /** Whether the call has taken effect. It adds no job if its key has one. */
-  readonly isCommitted: boolean | undefined;
-  /** The position in the tenant's list of committed transactions, or -1. */
-  readonly commitIndex: number;
-  /** The position in the tenant's list of completions, or -1. */
-  readonly completionIndex: number;
-  /** The other enqueues of the key that may have added a job. */
-  readonly rivals: readonly Enqueue[];
-  /** The calls that may have canceled or replayed this job. */
-  readonly cancels: readonly Call[];
-  readonly replays: readonly Call[];
-}
-
-interface Model {
-  readonly history: QueueHistory;
-  readonly jobs: readonly ModelJob[];
-}
-
 const CHECKERS: Record<string, readonly [Finding["verdict"], (model: Model) => Cases]> = {
   "lost-jobs": ["safety", lostJobs],
   "dead-letters": ["safety", deadLetters],
   "uncommitted-jobs": ["safety", uncommittedJobs],
-  "duplicate-jobs": ["safety", duplicateJobs],
+  "undecodable-jobs": ["safety", undecodableJobs],
+  "final-failures": ["safety", finalFailures],
+  merges: ["safety", merges],
+  "canceled-jobs": ["safety", canceledJobs],
+  "retry-times": ["safety", retryTimes],
+  "tenant-limits": ["safety", tenantLimits],
+  conflicts: ["safety", conflicts],
+  priorities: ["safety", priorities],
   "early-jobs": ["safety", earlyJobs],
   "job-order": ["safety", jobOrder],
   "exclusive-leases": ["safety", exclusiveLeases],
@@ -58,6 +46,7 @@ const CHECKERS: Record<string, readonly [Finding["verdict"], (model: Model) => C
   "remaining-records": ["safety", remainingRecords],
   fairness: ["liveness", fairness],
   "prompt-jobs": ["liveness", promptJobs],
+  "prompt-cancels": ["liveness", promptCancels],
   "idle-workers": ["liveness", idleWorkers],
 };
 
@@ -67,7 +56,7 @@ export function checkQueueHistory(history: QueueHistory): {
   readonly findings: readonly Finding[];
   readonly checked: ReadonlyMap<string, number>;
 } {
-  const model = { history, jobs: history.enqueues.map((each) => modelOf(history, each)) };
+  const model = new Model(history);
   const findings: Finding[] = [];
   const checked = new Map<string, number>();
   for (const [checker, [verdict, check]] of Object.entries(CHECKERS)) {
@@ -79,70 +68,103 @@ export function checkQueueHistory(history: QueueHistory): {
   return { findings, checked };
 }
 
-function modelOf(history: QueueHistory, enqueue: Enqueue): ModelJob {
-  const { name, key, tenant, outcome, invokedAt, isInTransaction } = enqueue;
-  const { enqueued = [], completed = [] } = history.data.get(tenant) ?? {};
-  const mayAct = (call: Call): boolean =>
-    call.key === key && call.outcome !== "false" && call.outcome !== "failed";
-  const mayFollow = (call: Call): boolean => mayAct(call) && call.endedAt >= invokedAt;
-  const commitIndex = enqueued.indexOf(name);
-  const byOutcome = outcome === "true" || outcome === "committed";
-  const ifUnknown = isInTransaction ? commitIndex >= 0 : undefined;
-  return {
-    ...enqueue,
-    attempts: history.attempts.filter((each) => each.name === name),
-    isCommitted: outcome === "unknown" ? ifUnknown : byOutcome,
-    commitIndex,
-    completionIndex: completed.findIndex((index) => history.attempts[index]!.name === name),
-    rivals: history.enqueues.filter((each) => each !== enqueue && mayAct(each)),
-    cancels: history.cancels.filter(mayFollow),
-    replays: history.replays.filter(mayFollow),
-  };
-}
-
-/** Whether another job may have had the key when this one was enqueued. */
-function mayBeDuplicate({ history }: Model, job: ModelJob): boolean {
-  return job.rivals.some(({ name, invokedAt }) => {
-    const hasEnded = history.attempts.some((each) => {
-      return each.name === name && each.end === "completed" && each.endedAt < job.invokedAt;
-    });
-    return invokedAt <= job.endedAt && !hasEnded;
-  });
-}
-
-/** Every job that was added completes, becomes a dead letter, or is canceled. */
+/**
+ * After an enqueue or a replay has committed, a run of its key starts, unless the job is canceled
+ * or fails for good. A job that has started completes, becomes a dead letter, or is canceled.
+ */
 function* lostJobs(model: Model): Cases {
-  for (const job of model.jobs) {
-    const { name, attempts, outcome, isCommitted } = job;
-    const isAdded =
-      outcome === "true" || attempts.length > 0 || (isCommitted && !mayBeDuplicate(model, job));
-    if (!isAdded || job.cancels.length > 0) continue;
+  const { history, jobs } = model;
+  for (const job of jobs) {
+    const { name, attempts, isCommitted } = job;
+    if (isCommitted !== true || job.cancels.length > 0) continue;
     const hasEnded =
       job.completionIndex >= 0 ||
-      attempts.some(({ end }) => end === "returned") ||
-      model.history.deadLetters.some((letter) => letter.name === name);
-    yield hasEnded || `${name} was added, but has not ended after ${attempts.length} attempts`;
+      attempts.at(-1)?.end === "returned" ||
+      model.mayHaveEndedDead(job) ||
+      model.carriersOf(job).length > 0;
+    yield hasEnded || `${name} has committed, but has not ended after ${attempts.length} attempts`;
+  }
+  for (const { key, outcome, invokedAt } of history.replays) {
+    if (outcome !== "true" || mayAct(history.cancels, key, invokedAt).length > 0) continue;
+    const hasRun = history.attempts.some((each) => each.key === key && each.startedAt >= invokedAt);
+    const mayHaveFailed = jobs.some((job) => {
+      const mayFailUnseen = model.expiriesMaxOf(job.name) > 0 || model.mayBeUndecodable(job.name);
+      const removals = [...history.replays, ...history.discards];
+      const isRemovedAgain = mayAct(removals, key, invokedAt).length > 1;
+      const isDead = history.deadLetters.some((letter) => letter.key === key);
+      return job.key === key && mayFailUnseen && (isDead || isRemovedAgain);
+    });
+    yield hasRun || mayHaveFailed || `no run has followed the replay of ${key}`;
   }
 }
 
 /**
- * A dead letter has used up its retries. Each of its failures is a handler that threw or timed out,
- * or else a lease that expired, which takes the time of a lease and a fault.
+ * A key has at most one dead letter, which has failed permanently or used up its retries. Each of
+ * its failures is a handler that threw or timed out, or else a lease that expired.
  */
-function* deadLetters({ history, jobs }: Model): Cases {
-  const { retries, leaseMs } = history.options.work;
-  for (const { name, failures, error = "" } of history.deadLetters) {
-    const attempts = history.attempts.filter((each) => each.name === name);
-    const failed = attempts.filter(({ end, hasTimedOut }) => end === "threw" || hasTimedOut).length;
-    const addedAt = occurrenceTime(name) ?? jobs.find((job) => job.name === name)!.invokedAt;
-    const expiriesMax = Math.max(0, Math.ceil((history.healthyAt - addedAt) / leaseMs) + 1);
+function* deadLetters(model: Model): Cases {
+  const { deadLetters: letters, options, attempts, rejections } = model.history;
+  const { retries } = options.work;
+  for (const { name, key, failures, error = "" } of letters) {
+    yield letters.filter((each) => each.key === key).length === 1 || `${key} has two dead letters`;
+    if (error.includes(CODEC_ERROR)) continue;
+    const failed = model.handlerFailuresOf(name);
+    // A worker that cannot decode the value cannot call `onFinalFailure`, so it retries the job.
+    const mayExceed = options.hasFinalFailure && rejections.some((each) => each.name === name);
+    const hasReason =
+      error === PERMANENT_ERROR
+        ? attempts.some((each) => each.name === name && each.thrown?.permanent === true)
+        : failures > retries && (error === HANDLER_ERROR ? failed > 0 : QUEUE_ERRORS.test(error));
     const isAllowed =
-      failures === retries + 1 &&
-      failures <= failed + expiriesMax &&
-      (error === HANDLER_ERROR ? failed > 0 : QUEUE_ERRORS.test(error));
+      hasReason &&
+      (failures <= retries + 1 || mayExceed) &&
+      failures <= failed + model.expiriesMaxOf(name);
     yield (
       isAllowed ||
       `${name} is a dead letter with ${failures} failures, ${failed} of its handler: ${error}`
+    );
+  }
+}
+
+/** A worker leaves a value that it cannot decode to the others for `undecodableMs`. */
+function* undecodableJobs(model: Model): Cases {
+  const { rejections, deadLetters: letters } = model.history;
+  for (const name of new Set(rejections.map((each) => each.name))) {
+    const isDead = letters.some((each) => each.name === name && each.error!.includes(CODEC_ERROR));
+    yield !isDead || model.mayBeUndecodable(name) || `${name} was not left to other workers`;
+  }
+}
+
+/**
+ * The writes of `onFinalFailure` commit once with each dead letter. The letter then stays until it
+ * is replayed, discarded or replaced, and its job runs again only after a replay.
+ */
+function* finalFailures(model: Model): Cases {
+  const { history, jobs, finalFailures: failures } = model;
+  if (!history.options.hasFinalFailure) return;
+  for (const { name, key, error } of history.deadLetters) {
+    if (error!.includes(CODEC_ERROR)) continue;
+    const last = failures.findLast((each) => each.key === key)?.name;
+    yield last === name || `${key} has the dead letter ${name}, but the final failure ${last}`;
+  }
+  for (const { name, key } of failures) {
+    const job = jobs.find((each) => each.name === name);
+    const count = failures.filter((each) => each.name === name).length;
+    const ends = count + Number((job?.completionIndex ?? -1) >= 0);
+    yield ends <= 1 + (job?.replays.length ?? 0) || `${name} has ended ${ends} times`;
+    yield model.mayHaveNoRetry(name) || `${name} has failed for good with a retry left`;
+    const isDead = history.deadLetters.some((letter) => letter.name === name);
+    const mayBeGone = job !== undefined && (job.replays.length > 0 || model.mayLoseDeadLetter(job));
+    yield isDead || mayBeGone || `${name} has a final failure, but no dead letter`;
+    if (jobs.some((each) => each.key === key && model.mayBeUndecodable(each.name))) continue;
+    const removals = [...history.replays, ...history.discards].filter((each) => {
+      return each.outcome === "true";
+    });
+    const countOf = (all: readonly { readonly key: string }[]): number =>
+      all.filter((each) => each.key === key).length;
+    yield (
+      countOf(removals) + countOf(history.deadLetters) <= countOf(failures) ||
+      `${key} has had more dead letters than final failures`
     );
   }
 }
@@ -158,72 +180,138 @@ function* uncommittedJobs({ jobs }: Model): Cases {
   }
 }
 
-/** An enqueue adds a job if and only if its key has none. */
-function* duplicateJobs(model: Model): Cases {
-  for (const job of model.jobs) {
-    if (job.outcome === "false") {
-      yield mayBeDuplicate(model, job) || `${job.name} was refused, although its key was free`;
-    }
-    if (job.outcome !== "true" && job.attempts.length === 0) continue;
-    for (const first of model.jobs) {
-      if (first.key !== job.key || first.outcome !== "true") continue;
-      if (first.endedAt >= job.invokedAt) continue;
-      const mayHaveEnded =
-        first.cancels.some(({ invokedAt }) => invokedAt <= job.endedAt) ||
-        first.attempts.some(({ end, endedAt }) => {
-          const mayComplete = end === "returned" || end === "completing";
-          return end === "completed" || (mayComplete && endedAt <= job.endedAt);
-        });
-      yield mayHaveEnded || `${job.name} was added while ${first.name} had its key`;
-    }
-  }
-}
-
-/** No job starts before its time. The clocks of the nodes define that time. */
-function* earlyJobs({ history, jobs }: Model): Cases {
-  for (const { name, startedAt } of history.attempts) {
-    const job = jobs.find((each) => each.name === name);
-    const earlyMs = (job?.dueAt ?? occurrenceTime(name)!) - startedAt;
-    yield (
-      earlyMs <= clockErrorMs(history) ||
-      `${name} has started ${earlyMs} ms early, at ${format(startedAt)}`
+/**
+ * A job that has started keeps its ID and its value, and ends before a later value of its key runs.
+ * A value does not run if a later one has committed before a worker could claim it.
+ */
+function* merges(model: Model): Cases {
+  const { history, jobs, clockErrorMs } = model;
+  for (const job of jobs) {
+    const { name, key, attempts, startedAt } = job;
+    if (attempts.length === 0) continue;
+    const { id } = attempts[0]!;
+    yield attempts.every((each) => each.id === id) || `${name} has run as two jobs`;
+    if (job.replays.length > 0) continue;
+    const ofKey = history.attempts.filter((each) => each.key === key && each.name !== name);
+    const changed = ofKey.find((each) => each.id === id && each.startedAt > startedAt);
+    yield changed === undefined || `${name} had started, but its job has run as ${changed.name}`;
+    const claimableAt = Math.max(
+      model.earliestDueAt(job),
+      ...ofKey
+        .filter((each) => each.startedAt < startedAt)
+        .map((each) => each.activeUntil - clockErrorMs),
     );
-  }
-}
-
-/** Ordered jobs start and complete in the order of their commits. A replay is a new commit. */
-function* jobOrder({ history, jobs }: Model): Cases {
-  if (!history.options.isOrdered) return;
-  for (const first of jobs) {
-    if (first.attempts.length === 0 || first.replays.length > 0) continue;
-    for (const second of jobs) {
-      if (second.tenant !== first.tenant || second.attempts.length === 0) continue;
-      const isListedBefore = first.commitIndex >= 0 && first.commitIndex < second.commitIndex;
-      if (!isListedBefore && first.endedAt >= second.invokedAt) continue;
-      const startsInOrder = first.attempts.at(-1)!.startedAt <= second.attempts[0]!.startedAt;
-      const completesInOrder =
-        second.completionIndex < 0 || first.completionIndex < second.completionIndex;
+    for (const later of model.rivalsOf(job)) {
+      if (!isBefore(job, later)) continue;
+      yield later.endedAt >= claimableAt || `${later.name} was not merged with ${name}`;
       yield (
-        (startsInOrder && completesInOrder) ||
-        `${first.name} was committed before ${second.name}, but has run after it`
+        attempts.at(-1)!.startedAt <= later.startedAt ||
+        `${name} has run after ${later.name}, which is a later value of its key`
       );
     }
   }
 }
 
 /**
- * Before a job starts, every other attempt at it has ended or been aborted. If jobs are ordered,
- * so has every attempt of its tenant. A paused process must abort its attempt as it resumes.
+ * After a cancel, no earlier job of its key completes or is claimed. A handler may still start on
+ * an earlier claim, while the lease of that lasts.
  */
-function* exclusiveLeases({ history }: Model): Cases {
+function* canceledJobs(model: Model): Cases {
+  const { history, jobs } = model;
+  for (const cancel of history.cancels) {
+    if (cancel.outcome === "failed" || cancel.outcome === "unknown") continue;
+    const isHealthy = cancel.invokedAt >= recoveredAt(history);
+    const startsBy = cancel.endedAt + (isHealthy ? 0 : history.options.work.leaseMs);
+    for (const job of jobs) {
+      if (job.key !== cancel.key) continue;
+      const { name, attempts, completionIndex } = job;
+      if (cancel.outcome === "true" && model.rivalsOf(job).length === 0) {
+        yield completionIndex < 0 || `${name} was canceled, but has also completed`;
+      }
+      if (!isBefore(job, cancel) || job.replays.length > 0) continue;
+      const { completed } = history.data.get(job.tenant)!;
+      const completedAt = history.attempts[completed[completionIndex] ?? -1]?.callbacks[0] ?? 0;
+      yield (
+        (completedAt <= cancel.endedAt && attempts.every((each) => each.startedAt <= startsBy)) ||
+        `${name} has started or completed after its cancel at ${format(cancel.endedAt)}`
+      );
+    }
+  }
+}
+
+/** No job starts before the earliest time of its enqueues. The nodes' clocks define that time. */
+function* earlyJobs(model: Model): Cases {
+  const { history, jobs, clockErrorMs } = model;
+  for (const { name, startedAt } of history.attempts) {
+    const job = jobs.find((each) => each.name === name);
+    const dueAt = job ? model.earliestDueAt(job) : occurrenceTime(name)! - clockErrorMs;
+    yield (
+      startedAt >= dueAt ||
+      `${name} has started ${dueAt - startedAt} ms early, at ${format(startedAt)}`
+    );
+  }
+}
+
+/** A retry waits for its backoff or the delay of its `JobError`. A permanent error has none. */
+function* retryTimes({ history, clockErrorMs }: Model): Cases {
   const { attempts, options } = history;
+  for (const [index, { name, end, endedAt, thrown, reported }] of attempts.entries()) {
+    // If a fault keeps the worker from storing the failure, the lease expires instead.
+    if (end !== "threw" || (reported !== "retry" && endedAt < recoveredAt(history))) continue;
+    const next = attempts.slice(index + 1).find((each) => each.name === name);
+    if (thrown?.permanent === true) {
+      const isRetried = reported === "retry" || (next?.number ?? 1) > 1;
+      yield !isRetried || `${name} has failed permanently, but was retried`;
+    } else if (next !== undefined && next.number > 1) {
+      const earlyMs = endedAt + (thrown?.delayMs ?? options.work.backoffMs) - next.startedAt;
+      yield earlyMs <= clockErrorMs || `the retry of ${name} has started ${earlyMs} ms early`;
+    }
+  }
+}
+
+/**
+ * Ordered jobs start and complete in the order of their commits. A replay is a new commit, and a
+ * merged job has the place of the enqueue that was due first.
+ */
+function* jobOrder(model: Model): Cases {
+  const { history, jobs, clockErrorMs } = model;
+  if (history.options.tenantLimit !== 1) return;
+  const placesOf = (job: ModelJob): Call[] => {
+    const dueBy = Math.min(...model.certainPartsOf(job).map(latestDueAt)) + clockErrorMs;
+    const parts = [job, ...model.possiblePartsOf(job)].filter(({ dueAt }) => dueAt <= dueBy);
+    return [...parts, ...mayAct(history.replays, job.key)];
+  };
+  const started = jobs.filter(({ attempts }) => attempts.length > 0);
+  const places = new Map(started.map((job) => [job, placesOf(job)]));
+  for (const [first, firstPlaces] of places) {
+    for (const [second, secondPlaces] of places) {
+      if (second === first || second.tenant !== first.tenant) continue;
+      // A replay that has followed the enqueue of the second job cannot move that job forward.
+      const ofSecond = secondPlaces.filter(({ invokedAt }) => invokedAt <= second.startedAt);
+      if (!firstPlaces.every((one) => ofSecond.every((other) => isBefore(one, other)))) continue;
+      const startsInOrder = first.attempts.at(-1)!.startedAt <= second.startedAt;
+      const completesInOrder =
+        second.completionIndex < 0 || first.completionIndex < second.completionIndex;
+      yield (
+        (startsInOrder && completesInOrder) ||
+        `${first.name} has its place before ${second.name}, but has run after it`
+      );
+    }
+  }
+}
+
+/**
+ * Before a job starts, every other attempt at its key has ended or been aborted. A paused process
+ * must abort its attempt as it resumes.
+ */
+function* exclusiveLeases({ history: { attempts }, clockErrorMs }: Model): Cases {
   for (const [index, second] of attempts.entries()) {
     for (const first of attempts.slice(0, index)) {
-      if (options.isOrdered ? first.tenant !== second.tenant : first.name !== second.name) continue;
+      if (first.key !== second.key) continue;
       const overlapMs = first.activeUntil - second.startedAt;
       const isOtherLease = first.number < second.number || first.name !== second.name;
       yield (
-        overlapMs <= (isOtherLease ? clockErrorMs(history) : 0) ||
+        overlapMs <= (isOtherLease ? clockErrorMs : 0) ||
         `${second.name} has started at ${format(second.startedAt)}, ` +
           `while an attempt at ${first.name} had ${overlapMs} ms left`
       );
@@ -231,8 +319,43 @@ function* exclusiveLeases({ history }: Model): Cases {
   }
 }
 
-/** The writes of `complete` act once for each job, together, and never for a canceled job. */
-function* completions({ history, jobs }: Model): Cases {
+/** All workers together run no more jobs of a tenant than the limit of the queue. */
+function* tenantLimits({ history: { attempts, options }, clockErrorMs }: Model): Cases {
+  if (options.tenantLimit === undefined) return;
+  for (const [index, { name, tenant, startedAt }] of attempts.entries()) {
+    const others = attempts.slice(0, index).filter((each) => {
+      return each.tenant === tenant && each.activeUntil > startedAt + clockErrorMs;
+    });
+    yield (
+      others.length < options.tenantLimit ||
+      `${name} has started at ${format(startedAt)} beside ${others.map((each) => each.name).join()}`
+    );
+  }
+}
+
+/** A probe has no contention but the enqueues of its key, which must not repeat its `complete`. */
+function* conflicts(model: Model): Cases {
+  for (const job of model.jobs) {
+    if (job.role !== "probe" || job.completionIndex < 0) continue;
+    if (model.rivalsOf(job).length === 0) continue;
+    const { length } = job.attempts.flatMap(({ callbacks }) => callbacks);
+    yield length === 1 || `the callback of complete has run ${length} times for ${job.name}`;
+  }
+}
+
+/** A job with the higher priority of its two enqueues overtakes the ready jobs of its tenant. */
+function* priorities({ history, jobs }: Model): Cases {
+  for (const { name, role, tenant, endedAt, startedAt } of jobs) {
+    if (role !== "urgent") continue;
+    const other = history.attempts.find((each) => {
+      return each.tenant === tenant && each.startedAt > endedAt && each.startedAt < startedAt;
+    });
+    yield other === undefined || `${other.name} has started before ${name}, which has a priority`;
+  }
+}
+
+/** The writes of `complete` act once for each job, and together. */
+function* completions({ history }: Model): Cases {
   if (history.options.isDataApart) {
     const { length } = [...history.data.values()].flatMap(({ completed }) => completed);
     yield history.total === length || `${length} completions have a total of ${history.total}`;
@@ -253,10 +376,6 @@ function* completions({ history, jobs }: Model): Cases {
       history.data.get(tenant)!.completed.includes(index) ||
       `a completion of ${name} was acknowledged, but its writes are missing`
     );
-  }
-  for (const { name, rivals, cancels, completionIndex } of jobs) {
-    if (rivals.length > 0 || !cancels.some(({ outcome }) => outcome === "true")) continue;
-    yield completionIndex < 0 || `${name} was canceled, but has also completed`;
   }
 }
 
@@ -296,27 +415,35 @@ function* fairness({ jobs }: Model): Cases {
 }
 
 /** On a healthy cluster, each attempt starts soon after the last event that it had to wait for. */
-function* promptJobs({ history, jobs }: Model): Cases {
+function* promptJobs(model: Model): Cases {
+  const { history, jobs } = model;
   const { leaseMs, backoffMs, retries } = history.options.work;
   const backoffMsMax = 1.25 * backoffMs * 2 ** (retries - 1);
-  const recoveredAt = history.healthyAt + RECOVERY_MS;
-  const freedAt = ({ end, endedAt }: Attempt): number =>
-    endedAt + (end === "killed" ? leaseMs : 0) + backoffMsMax;
+  const healthyFrom = recoveredAt(history);
   for (const job of jobs) {
+    const freedAt = ({ tenant, end, endedAt, thrown }: Attempt): number => {
+      const holdsUp = tenant === job.tenant && thrown?.delayMs !== undefined;
+      return endedAt + (end === "killed" ? leaseMs : 0) + (holdsUp ? thrown.delayMs : backoffMsMax);
+    };
     for (const [index, { startedAt }] of job.attempts.entries()) {
-      if (startedAt < recoveredAt || job.role === "bystander") continue;
+      if (startedAt < healthyFrom || job.role === "bystander") continue;
       const isFirstOfProbe = job.role === "probe" && index === 0;
-      // Any attempt may have taken the place that this one needs.
-      const ended = history.attempts.filter(({ name, endedAt }) => {
-        return !isFirstOfProbe && endedAt <= startedAt && occurrenceTime(name) === undefined;
-      });
+      const ended = history.attempts.filter(({ endedAt }) => endedAt <= startedAt);
+      // Any attempt may have taken the place that this one needs, and an ordered job also waits
+      // while the workers leave an earlier one to each other.
+      const causes = isFirstOfProbe
+        ? ended.filter(({ key }) => key === job.key).map(({ endedAt }) => endedAt)
+        : [
+            ...ended.filter(({ name }) => occurrenceTime(name) === undefined).map(freedAt),
+            ...history.rejections.map(({ at }) => at).filter((at) => at <= startedAt),
+          ];
       const calls = [job, ...history.cancels, ...job.replays].filter(({ tenant, endedAt }) => {
         return tenant === job.tenant && endedAt <= startedAt + PROMPT_MS;
       });
       const readyAt = Math.max(
-        job.invokedAt < recoveredAt ? recoveredAt + leaseMs + backoffMsMax : 0,
-        job.dueAt,
-        ...ended.map(freedAt),
+        job.invokedAt < healthyFrom ? healthyFrom + leaseMs + backoffMsMax : 0,
+        Math.min(...model.certainPartsOf(job).map(({ dueAt }) => dueAt)),
+        ...causes,
         ...calls.map(({ endedAt }) => endedAt),
       );
       yield (
@@ -327,13 +454,24 @@ function* promptJobs({ history, jobs }: Model): Cases {
   }
 }
 
+/** On a healthy cluster, a cancel aborts the handler of its key within a second. */
+function* promptCancels({ history }: Model): Cases {
+  for (const { key, invokedAt, endedAt } of history.cancels) {
+    if (invokedAt < recoveredAt(history)) continue;
+    for (const attempt of history.attempts) {
+      if (attempt.key !== key || attempt.startedAt > invokedAt) continue;
+      const lateMs = attempt.endedAt - endedAt;
+      yield lateMs <= PROMPT_MS || `${attempt.name} has run for ${lateMs} ms after its cancel`;
+    }
+  }
+}
+
 function* idleWorkers({ history: { idleQueries } }: Model): Cases {
   yield idleQueries === 0 || `idle workers have sent ${idleQueries} index queries`;
 }
 
-/** The clocks of two nodes differ by at most this, which includes their rounding. */
-function clockErrorMs({ options }: QueueHistory): number {
-  return 2 * options.simulation.wall!.offsetMsMax! + 1;
+function recoveredAt({ healthyAt }: QueueHistory): number {
+  return healthyAt + RECOVERY_MS;
 }
 
 /** Returns the virtual time, which the trace shows. */

@@ -10,7 +10,7 @@ export interface Call {
   readonly tenant: string;
   readonly invokedAt: number;
   endedAt: number;
-  /** A call that has `committed` was part of a transaction, which does not report its effect. */
+  /** A call that has `committed` has no result, like an enqueue or a part of a transaction. */
   outcome: "true" | "false" | "committed" | "failed" | "unknown";
 }
 
@@ -19,14 +19,20 @@ export interface Enqueue extends Call {
   readonly name: string;
   /** A transaction also appends the name to the tenant's list `enqueued`. */
   readonly isInTransaction: boolean;
-  readonly dueAt: number;
-  /** A `probe` finds idle workers. A `bystander` finds them busy with another tenant. */
-  readonly role: "ordinary" | "probe" | "bystander";
+  /** The job is not due before this. A delay counts from the commit, which may be later. */
+  dueAt: number;
+  readonly delayMs: number;
+  /**
+   * A `probe` finds idle workers. A `bystander` finds them busy with another tenant. An `urgent`
+   * job finds them busy with its own tenant, whose other jobs have a lower priority.
+   */
+  readonly role: "ordinary" | "probe" | "bystander" | "urgent";
 }
 
 /** One call of a handler. */
 export interface Attempt {
   readonly name: string;
+  readonly key: string;
   readonly tenant: string;
   readonly id: string;
   readonly number: number;
@@ -37,10 +43,23 @@ export interface Attempt {
   activeUntil: number;
   end: "returned" | "threw" | "completing" | "completed" | "aborted" | "killed" | undefined;
   hasTimedOut: boolean;
+  /** The options of the `JobError` that the handler has thrown. */
+  thrown: { readonly delayMs?: number; readonly permanent?: boolean } | undefined;
+  /** What the worker has reported for the handler's error, such as `retry`. */
+  reported: string | undefined;
+  /** When the callback of `complete` has run. */
+  readonly callbacks: number[];
+}
+
+/** One committed call of `onFinalFailure`. */
+export interface FinalFailure {
+  readonly name: string;
+  readonly key: string;
 }
 
 export interface DeadLetter {
   readonly name: string;
+  readonly key: string;
   readonly failures: number;
   readonly error: string | undefined;
 }
@@ -51,6 +70,7 @@ export interface TenantData {
   /** Each call of `complete` appends the index of its attempt, and adds 1 to the counter. */
   readonly completed: readonly number[];
   readonly counter: number;
+  readonly failed: readonly FinalFailure[];
 }
 
 export class QueueHistory {
@@ -58,7 +78,10 @@ export class QueueHistory {
   readonly enqueues: Enqueue[] = [];
   readonly cancels: Call[] = [];
   readonly replays: Call[] = [];
+  readonly discards: Call[] = [];
   readonly attempts: Attempt[] = [];
+  /** Each time that the codec of a worker has rejected a value. */
+  readonly rejections: { readonly name: string; readonly at: number }[] = [];
   /** The errors that no fault explains, such as the failure of `work`. */
   readonly errors: string[] = [];
   /** When all faults had ended, and the cluster had recovered. */
@@ -88,3 +111,6 @@ export function occurrenceTime(name: string): number | undefined {
 }
 
 export const HANDLER_ERROR = "the handler has failed";
+export const PERMANENT_ERROR = "the handler has failed for good";
+/** The error of a dead letter has this code if no worker has decoded its value. */
+export const CODEC_ERROR = "CODEC_FAILED";

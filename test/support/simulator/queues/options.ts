@@ -19,11 +19,18 @@ export interface QueueRunOptions {
   readonly simulation: SimulationOptions;
   readonly nemesis: NemesisOptions;
   readonly processFaults: readonly ProcessFault[];
+  /** The probability of a pause or a cut just before a commit or a delayed enqueue. */
+  readonly criticalFaultRate: number;
   readonly faultsMs: number;
   readonly isGrouped: boolean;
   /** Whether the data is in other slots than the jobs, and in no group with them. */
   readonly isDataApart: boolean;
-  readonly isOrdered: boolean;
+  /** The limit 1 makes the queue ordered. */
+  readonly tenantLimit: number | undefined;
+  /** Whether the workers have an `onFinalFailure`. */
+  readonly hasFinalFailure: boolean;
+  /** Whether some values are of a new kind, and some workers too old to decode those. */
+  readonly hasOldWorkers: boolean;
   readonly hasSchedule: boolean;
   readonly producers: number;
   readonly workers: number;
@@ -33,18 +40,30 @@ export interface QueueRunOptions {
   /** Each process draws the error of its wall clock from these, with either sign. */
   readonly clockErrorsMs: readonly number[];
   readonly work: Readonly<
-    Record<"concurrency" | "retries" | "backoffMs" | "timeoutMs" | "leaseMs", number>
+    Record<
+      "concurrency" | "retries" | "backoffMs" | "timeoutMs" | "leaseMs" | "undecodableMs",
+      number
+    >
   >;
 }
 
-export function drawQueueRun(seed: number): QueueRunOptions {
+/** The `overrides` take the place of drawn options. */
+export function drawQueueRun(
+  seed: number,
+  overrides: Partial<QueueRunOptions> = {},
+): QueueRunOptions {
   const random = new Random(seed).fork("queue run");
   const members = random.pick([3, 5]);
   const isGrouped = random.chance(0.5);
   const kind = random.pick(["none", "short", "short", "short", "long", "long"] as const);
   const nemesis = kind === "none" ? NO_FAULTS : drawNemesis(random.fork("nemesis"), kind);
   const changes = kind === "long" || nemesis.changes !== undefined;
-  const isDataApart = random.fork("data").chance(0.5);
+  // The declarations of the buckets depend on these two options.
+  const { isDataApart, tenantLimit } = {
+    isDataApart: random.fork("data").chance(0.5),
+    tenantLimit: random.pick([undefined, undefined, 1, 1, 2, 3]),
+    ...overrides,
+  };
   const placed = isGrouped ? { group: GROUP } : {};
   return {
     simulation: {
@@ -54,7 +73,7 @@ export function drawQueueRun(seed: number): QueueRunOptions {
       partitions: random.pick([16, 16, 64]),
       declaresClientBuckets: false,
       buckets: {
-        [QUEUE]: { ...placed, indexes: QUEUE_INDEXES },
+        [QUEUE]: { ...placed, indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) },
         ...(isGrouped && !isDataApart && { [DATA]: placed }),
       },
       network: { delayMsMean: random.pick([0.2, 2]), inOrder: true },
@@ -64,10 +83,13 @@ export function drawQueueRun(seed: number): QueueRunOptions {
     },
     nemesis,
     processFaults: PROCESS_FAULTS.filter(() => random.chance(0.6)),
+    criticalFaultRate: 0.15,
     faultsMs: kind === "long" ? 40_000 : random.pick([8_000, 20_000]),
     isGrouped,
     isDataApart,
-    isOrdered: random.chance(0.5),
+    tenantLimit,
+    hasFinalFailure: random.chance(0.6),
+    hasOldWorkers: random.chance(0.4),
     hasSchedule: random.chance(0.4),
     producers: random.between(2, 3),
     workers: random.between(2, 3),
@@ -80,7 +102,9 @@ export function drawQueueRun(seed: number): QueueRunOptions {
       backoffMs: random.pick([20, 300]),
       timeoutMs: 8_000,
       leaseMs: random.pick([1_000, 2_000, 2_000, 5_000, 5_000, 30_000]),
+      undecodableMs: random.pick([3_000, 600_000]),
     },
+    ...overrides,
   };
 }
 

@@ -2,7 +2,7 @@
  * Runs the real queue code against a simulated cluster, for `npm run sim -- --queues`.
  *
  *     producers, workers and faults ─▶ heal ─▶ the jobs end ─▶ single jobs for idle workers
- *       ─▶ jobs beside a stuck tenant ─▶ no jobs ─▶ the checkers
+ *       ─▶ merges, successors and failures ─▶ jobs beside a stuck tenant ─▶ no jobs ─▶ the checkers
  */
 import { VirtualTime } from "#src/app-sim/virtual-time.ts";
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
@@ -15,10 +15,17 @@ import { bucketOf } from "#src/core/model/keys/key.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Nemesis } from "../runner/nemesis.ts";
 import type { Finding } from "../runner/run.ts";
-import { Application, type JobKey, type NewJob, type World } from "./application.ts";
+import {
+  Application,
+  type JobKey,
+  nameOf,
+  type NewJob,
+  tenantOf,
+  type World,
+} from "./application.ts";
 import { BulkService } from "./bulk-service.ts";
 import { checkQueueHistory, RECOVERY_MS } from "./checks.ts";
-import { type Enqueue, occurrenceName, QueueHistory } from "./history.ts";
+import { type Attempt, type Enqueue, type FinalFailure, QueueHistory } from "./history.ts";
 import { QUEUE, type QueueRunOptions, SCHEDULE, TOTAL } from "./options.ts";
 
 // The virtual time would pass while the queue loads these modules on first use.
@@ -43,6 +50,9 @@ const POLL_MS = 500;
 const WAIT_MS_MAX = 200_000;
 const PROCESS_FAULT_MS_MEAN = 2_500;
 const PROBES = 5;
+/** A job with this delay is late if it waits for it. */
+const LATE_MS = 20_000;
+const HOUR_MS = 3_600_000;
 /** The stuck tenant has this many more jobs than the workers have places. */
 const BACKLOG = 20;
 const IDLE_MS = { settle: 5_000, watch: 6_000 };
@@ -119,7 +129,7 @@ class QueueRun implements World {
   };
 
   onCriticalRequest(app: Application): void {
-    if (!this.#hasFaults || !this.#random.chance(0.15)) return;
+    if (!this.#hasFaults || !this.#random.chance(this.#options.criticalFaultRate)) return;
     const fault = this.#random.pick(["pause", "cut"] as const);
     if (!this.#options.processFaults.includes(fault)) return;
     if (fault === "pause") this.#pause(app);
@@ -157,7 +167,10 @@ class QueueRun implements World {
 
   #start(role: "producer" | "worker"): void {
     const name = `${role}${this.#apps.length}`;
-    const app = new Application(this, name, this.#random.fork(name));
+    const mayBeOld = role === "worker" && this.#hasFaults && this.#options.hasOldWorkers;
+    const isOld = mayBeOld && this.#random.chance(0.6);
+    const app = new Application(this, name, this.#random.fork(name), isOld);
+    if (isOld) this.note("process/old-worker", name);
     this.#apps.push(app);
     this.#setClock(app);
     void this.#declareSchedule(app);
@@ -188,17 +201,29 @@ class QueueRun implements World {
       await sleep(random.chance(0.4) ? 1 : random.exponential(meanMs / 0.6), app.process);
       if (!this.#hasFaults || app.isEnding) return;
       const [draw, recent] = [random.fraction(), this.#keys.slice(-4)];
-      if (draw < 0.7 || recent.length === 0) void app.enqueue(this.#drawJob(this.#newKey()));
-      else if (draw < 0.8) void app.enqueue(this.#drawJob(random.pick(recent)));
-      else if (draw < 0.9) void app.cancel(random.pick(recent), random.chance(0.3));
-      else void app.replay(random.pick(this.#failingKeys() ?? recent));
+      if (draw < 0.5 || recent.length === 0) void app.enqueue(this.#drawJob(this.#newKey()));
+      else if (draw < 0.8) {
+        const keys = random.pick([recent, this.#runningKeys(), this.#failedKeys()]);
+        void app.enqueue(this.#drawJob(random.pick(keys ?? recent)));
+      } else if (draw < 0.9) {
+        const keys = random.pick([recent, this.#runningKeys()]);
+        void app.cancel(random.pick(keys ?? recent), random.chance(0.3));
+      } else if (draw < 0.97) void app.replay(random.pick(this.#failedKeys() ?? recent));
+      else void app.discard(random.pick(this.#failedKeys() ?? recent));
     }
   }
 
-  #failingKeys(): JobKey[] | undefined {
-    const jobs = [...this.behaviors.values()] as NewJob[];
-    const failing = jobs.filter(({ throws = 0 }) => throws > this.#options.work.retries);
-    return failing.length === 0 ? undefined : failing.map(({ key }) => key);
+  #runningKeys(): JobKey[] | undefined {
+    return keysOf(this.history.attempts.filter(({ end }) => end === undefined));
+  }
+
+  #failedKeys(): JobKey[] | undefined {
+    const { retries } = this.#options.work;
+    return keysOf(
+      this.history.attempts.filter(({ end, number, thrown }) => {
+        return end === "threw" && (number > retries || thrown?.permanent === true);
+      }),
+    );
   }
 
   /** The numbers decrease, so the order of the keys is not that of the commits. */
@@ -211,14 +236,21 @@ class QueueRun implements World {
   }
 
   #drawJob(key: JobKey): NewJob {
-    const [random, { retries, leaseMs, timeoutMs }] = [this.#random, this.#options.work];
+    const [random, { work, hasOldWorkers, tenantLimit }] = [this.#random, this.#options];
+    const { retries, leaseMs, timeoutMs, undecodableMs } = work;
     // A plain key shares its partition with no data.
     const hasData = typeof key !== "string";
     const delayMs = random.pick([5, 300, 3_000]);
     const longMs = Math.min(1.5 * leaseMs, timeoutMs / 2);
+    const time = random.pick([{}, {}, { delayMs }, { at: this.time.wallMs() + delayMs }]);
+    // The run must outlast the time for which the workers leave a job to each other.
+    const isInvalid = undecodableMs < LATE_MS && random.chance(0.05);
     return {
       key,
-      time: random.pick([{}, {}, { delayMs }, { at: this.time.wallMs() + delayMs }]),
+      time: tenantLimit === undefined && random.chance(0.2) ? { ...time, priority: 1 } : time,
+      transactionMs: random.chance(0.2) ? 200 : 0,
+      rejectedBy: isInvalid ? "all" : hasOldWorkers && random.chance(0.3) ? "old" : undefined,
+      thrown: random.pick([undefined, undefined, { delayMs }, { permanent: true }]),
       transaction:
         hasData && random.chance(0.5) ? (random.chance(0.2) ? "aborts" : "commits") : undefined,
       throws: random.chance(0.25) ? random.pick([1, retries + 1]) : 0,
@@ -280,6 +312,8 @@ class QueueRun implements World {
 
   async #runHealthy(): Promise<void> {
     const { time, history } = this;
+    const workers = this.#live("worker");
+    if (workers.every(({ isOld }) => isOld)) this.#replace(workers[0]!, "stop");
     await time.run(RECOVERY_MS);
     if (this.#hasSchedule) {
       const from = time.wallMs();
@@ -292,8 +326,15 @@ class QueueRun implements World {
     if (await this.#drain()) {
       this.note("phase/probes");
       await this.#probe();
+      for (const app of this.#live()) if (app.isOld) this.#replace(app, "stop");
+      await this.#probeMerge();
+      await this.#probeSuccessor();
+      await this.#probeCancel();
+      await this.#probeFailures();
+      const { tenantLimit } = this.#options;
+      if (tenantLimit === 1) await this.#probeOrder();
+      else if (tenantLimit !== undefined) await this.#probeFreePlaces(tenantLimit);
       await this.#probeHandover();
-      if (this.#options.isOrdered) await this.#probeCanceledHead();
       await this.#probeFairness();
       await this.#drain();
     }
@@ -313,7 +354,8 @@ class QueueRun implements World {
   #drain(): Promise<boolean> {
     const hasJobs = async (): Promise<boolean> => {
       // A job can move to a state that has already been listed.
-      for (const state of ["running", "waiting", "delayed", "ready", "running"] as const) {
+      const states = ["running", "stopping", "waiting", "delayed", "ready", "running"] as const;
+      for (const state of states) {
         for await (const _ of this.#reader.queue.list(state)) return true;
       }
       return false;
@@ -332,9 +374,63 @@ class QueueRun implements World {
       await this.time.run(this.#random.pick([0, 3, 12, 60, 1_000, 3_500]));
       const job = this.#drawJob(this.#newKey(`probe${count % 2}`));
       const transaction = job.transaction && "commits";
-      const probe = { ...job, transaction, throws: 0, hangs: false, workMs: 0 } as const;
-      await this.#awaitStart(await this.#enqueue({ ...probe, role: "probe" }));
+      const rejectedBy = job.rejectedBy && "old";
+      const quick = { throws: 0, hangs: false, workMs: 0 };
+      await this.#run({ ...job, ...quick, transaction, rejectedBy, role: "probe" });
     }
+  }
+
+  /** Two enqueues are merged, and either of them has the earlier time. */
+  async #probeMerge(): Promise<void> {
+    const key = this.#newKey("merged");
+    const delays = this.#random.chance(0.5) ? [LATE_MS, 0] : [500, LATE_MS];
+    await this.#enqueue({ key, time: { delayMs: delays[0] } });
+    await this.#run({ key, time: { delayMs: delays[1] }, role: "probe" });
+  }
+
+  /** Two enqueues arrive while the job of their key is in the callback of `complete`. */
+  async #probeSuccessor(): Promise<void> {
+    const [key, gate] = [this.#newKey("followed"), { isOpen: false }];
+    await this.#run({ key, callsComplete: true, completionWaitsFor: gate, role: "probe" });
+    await this.time.run(50);
+    await this.#enqueue({ key, transaction: "commits" });
+    const successor = await this.#enqueue({ key, role: "probe" });
+    gate.isOpen = true;
+    await this.#awaitStart(successor);
+  }
+
+  /** A running job is canceled with its successor, and its key or its tenant gets another job. */
+  async #probeCancel(): Promise<void> {
+    const key = this.#newKey("canceled");
+    await this.#run({ key, hangs: true, role: "probe" });
+    await this.#enqueue({ key });
+    await this.#finish(this.#producer.cancel(key, this.#random.chance(0.5)));
+    await this.#run({ key: this.#random.pick([key, this.#newKey("canceled")]), role: "probe" });
+    const isOver = (): boolean => this.#runningKeys() === undefined;
+    await this.time.run(WAIT_MS_MAX, isOver);
+  }
+
+  /** A job fails for good, and the next job of its key sets the time of its retry. */
+  async #probeFailures(): Promise<void> {
+    const failing = { key: this.#newKey("failed"), throws: 1, role: "probe" } as const;
+    await this.#run({ ...failing, thrown: { permanent: true } });
+    await this.time.run(this.#random.pick([0, 100]));
+    await this.#awaitStart(await this.#enqueue({ ...failing, thrown: { delayMs: 700 } }), 2);
+  }
+
+  /** More delayed jobs and retries than the limit allows, and a running job, leave a place free. */
+  async #probeFreePlaces(limit: number): Promise<void> {
+    const [gate, first] = [{ isOpen: false }, this.#keys.length];
+    for (let count = 0; count < limit; count++) {
+      await this.#enqueue({ key: this.#newKey("free"), time: { delayMs: HOUR_MS } });
+      const thrown = { delayMs: HOUR_MS };
+      await this.#run({ key: this.#newKey("free"), throws: 1, thrown, role: "probe" });
+    }
+    const held = this.#keys.slice(first);
+    await this.#run({ key: this.#newKey("free"), waitsFor: gate, role: "probe" });
+    await this.#run({ key: this.#newKey("free"), role: "probe" });
+    gate.isOpen = true;
+    await this.#finish(Promise.all(held.map((key) => this.#producer.cancel(key))));
   }
 
   /** A worker ends while it runs a job, which one of the idle workers must take over. */
@@ -349,45 +445,68 @@ class QueueRun implements World {
     await this.#awaitStart(job, 2);
   }
 
-  async #probeCanceledHead(): Promise<void> {
-    const key = this.#newKey("held");
-    await this.#enqueue({ key, time: { delayMs: 3_600_000 } });
+  /** Behind a delayed job, one job is merged with a later one. Then the first is canceled. */
+  async #probeOrder(): Promise<void> {
+    const [head, merged] = [this.#newKey("held"), this.#newKey("held")];
+    await this.#enqueue({ key: head, time: { delayMs: HOUR_MS } });
+    await this.#enqueue({ key: merged, time: { delayMs: this.#random.pick([0, 5, LATE_MS]) } });
+    await this.time.run(5);
     const next = await this.#enqueue({ key: this.#newKey("held"), role: "probe" });
-    await this.time.run(this.#random.pick([0, 300]));
-    await this.#finish(this.#producer.cancel(key, this.#random.chance(0.5)));
-    await this.#awaitStart(next);
+    await this.time.run(this.#random.pick([5, 300]));
+    const last = await this.#enqueue({ key: merged, role: "probe" });
+    await this.#finish(this.#producer.cancel(head, this.#random.chance(0.5)));
+    for (const job of [next, last]) await this.#awaitStart(job);
+  }
+
+  /** One place of the stuck tenant becomes free, and a merged job with a priority must get it. */
+  async #probePriority(gate: { isOpen: boolean }): Promise<void> {
+    await this.time.run(300);
+    const [key, priority] = [this.#newKey("stuck"), this.#random.pick([0, 1])];
+    await this.#enqueue({ key, time: { delayMs: LATE_MS, priority } });
+    const job = await this.#enqueue({ key, time: { priority: 1 - priority }, role: "urgent" });
+    await this.time.run(100);
+    gate.isOpen = true;
+    await this.#awaitStart(job);
   }
 
   async #probeFairness(): Promise<void> {
     const [gate, producer] = [{ isOpen: false }, this.#producer];
     const time = this.#random.pick([{}, { at: 1 }]);
     const places = this.#live("worker").length * this.#options.work.concurrency;
-    const backlog = Array.from({ length: places + BACKLOG }, () => {
-      return producer.enqueue({ key: this.#newKey("stuck"), time, waitsFor: gate });
-    });
-    await this.#finish(Promise.all(backlog));
+    const addBacklog = (length: number): Promise<unknown> => {
+      const jobs = Array.from({ length }, () => ({ key: this.#newKey("stuck"), time }));
+      return this.#finish(
+        Promise.all(jobs.map((job) => producer.enqueue({ ...job, waitsFor: gate }))),
+      );
+    };
+    const firstGate = { isOpen: false };
+    await this.#run({ key: this.#newKey("stuck"), waitsFor: firstGate });
+    // A tenant gets half of the places, so two of these jobs wait.
+    await addBacklog(places / 2 + 1);
+    if (this.#options.tenantLimit === undefined) await this.#probePriority(firstGate);
+    await addBacklog(places / 2 + BACKLOG - 2);
     await this.time.run(this.#random.pick([0, 300]));
     for (const tenant of ["a", "z"]) {
-      const job = await this.#enqueue({ key: this.#newKey(tenant), time, role: "bystander" });
-      await this.#awaitStart(job);
+      await this.#run({ key: this.#newKey(tenant), time, role: "bystander" });
     }
-    gate.isOpen = true;
+    firstGate.isOpen = gate.isOpen = true;
   }
 
   async #readOutcome(): Promise<void> {
     const { history } = this;
     const { queue, data } = this.#reader;
     for await (const { key, value, failures, error } of queue.list("dead")) {
-      const name = value === SCHEDULE.name ? occurrenceName((key as number[])[1]!) : value;
-      history.deadLetters.push({ name, failures, error });
-      this.note("dead-letter", name);
-      await queue.cancel(key);
+      const name = nameOf(key as JobKey, value);
+      history.deadLetters.push({ name, key: JSON.stringify(key), failures, error });
+      this.note("dead-letter", `${name} ${error}`);
+      await queue.discard(key);
     }
     history.total = Number((await data.get(TOTAL)) ?? 0);
-    const tenants = this.#keys.flatMap((key) => (typeof key === "string" ? [] : key[0]));
-    for (const tenant of new Set([SCHEDULE.name, ...tenants])) {
+    for (const tenant of new Set([SCHEDULE.name, ...this.#keys.map(tenantOf)])) {
       const keyOf = (name: string) => this.#reader.keyOf(tenant, name);
+      const failed = (await data.valueList(keyOf("failed")).values()) as string[];
       history.data.set(tenant, {
+        failed: failed.map((each) => JSON.parse(each) as FinalFailure),
         enqueued: (await data.valueList(keyOf("enqueued")).values()) as string[],
         completed: (await data.valueList(keyOf("completed")).values()) as number[],
         counter: await data.counter(keyOf("counter")).value(),
@@ -415,8 +534,16 @@ class QueueRun implements World {
     return this.#random.pick(this.#live("producer"));
   }
 
-  #enqueue(job: NewJob): Promise<Enqueue> {
-    return this.#finish(this.#producer.enqueue(job));
+  /** The pause lets the checkers see that the next call has followed this one. */
+  async #enqueue(job: NewJob): Promise<Enqueue> {
+    const enqueue = await this.#finish(this.#producer.enqueue(job));
+    await this.time.run(1);
+    return enqueue;
+  }
+
+  /** Enqueues a job, and waits until it has started. */
+  async #run(job: NewJob): Promise<void> {
+    await this.#awaitStart(await this.#enqueue(job));
   }
 
   #awaitStart(job: Enqueue, count = 1): Promise<void> {
@@ -441,6 +568,12 @@ class QueueRun implements World {
     if (!isDone) throw new Error("a call has not ended on a healthy cluster");
     return promise;
   }
+}
+
+/** Returns the keys of these attempts, without those of the schedule, unless none remains. */
+function keysOf(attempts: readonly Attempt[]): JobKey[] | undefined {
+  const others = attempts.filter(({ tenant }) => tenant !== SCHEDULE.name);
+  return others.length === 0 ? undefined : others.map(({ key }) => JSON.parse(key) as JobKey);
 }
 
 function isOf(job: Enqueue): (attempt: { readonly name: string }) => boolean {
