@@ -5,7 +5,7 @@ import { runJobs } from "./run-jobs.ts";
 
 const PLAN = { nodes: 3, jobs: 2_000, print: () => {} };
 
-test("queues: every committed job completes once while nodes and workers fail", async () => {
+test("queues: every committed job completes once through faults and a rolling deploy", async () => {
   const faults = ["kill", "pause-worker", "kill-worker"].map((kind) => ({ kind, ms: 1_000 }));
   assert.deepEqual((await runJobs({ ...PLAN, faults, isControl: false })).wrong, []);
 });

@@ -1,6 +1,7 @@
 /**
  * Enqueues jobs in transactions while real nodes and worker processes fail, and then compares the
- * writes of the completions with the transactions that have committed.
+ * writes of the completions with the transactions that have committed. Meanwhile, a rolling deploy
+ * adds a kind of job, and replaces the workers that cannot decode it.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -55,7 +56,9 @@ export const FAULT_KINDS: readonly string[] = [
   "kill-worker",
 ];
 
-const WORKERS = 3;
+/** Each worker is replaced when this share of the jobs has committed. */
+const DEPLOYED_AT = [0.2, 0.55, 0.8];
+const NEW_SHARE = 0.2;
 const TENANTS = 25;
 /** With all tenants of all queues, this allows about 400 jobs a second. */
 const THINK_MS_MAX = 500;
@@ -63,14 +66,22 @@ const LAYOUT_CHANGE_EVERY = 13;
 const DRAIN_WITHIN_MS = 300_000;
 
 class WorkerProcess {
-  readonly #args: readonly string[];
+  readonly #main: string;
+  readonly #addresses: readonly string[];
   readonly #onLine: (line: string) => void;
+  #version: "old" | "new" = "old";
   #child: ChildProcess;
 
-  constructor(args: readonly string[], onLine: (line: string) => void) {
-    this.#args = args;
+  constructor(main: URL, addresses: readonly string[], onLine: (line: string) => void) {
+    this.#main = fileURLToPath(main);
+    this.#addresses = addresses;
     this.#onLine = onLine;
     this.#child = this.#start();
+  }
+
+  upgrade(): Promise<void> {
+    this.#version = "new";
+    return this.restart("SIGTERM", 0);
   }
 
   async pause(ms: number): Promise<void> {
@@ -90,7 +101,8 @@ class WorkerProcess {
   }
 
   #start(): ChildProcess {
-    const child = spawn(process.execPath, this.#args, { stdio: ["pipe", "pipe", "inherit"] });
+    const args = [this.#main, this.#version, ...this.#addresses];
+    const child = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
     createInterface({ input: child.stdout }).on("line", this.#onLine);
     return child.on(
       "exit",
@@ -120,8 +132,7 @@ export async function runJobs(plan: JobRunPlan): Promise<JobRunReport> {
     else failures.set(line, (failures.get(line) ?? 0) + 1);
   };
   const main = new URL(plan.isControl ? "unchecked-claim.js" : "worker-main.js", import.meta.url);
-  const args = [fileURLToPath(main), ...cluster.addresses];
-  const workers = Array.from({ length: WORKERS }, () => new WorkerProcess(args, onLine));
+  const workers = DEPLOYED_AT.map(() => new WorkerProcess(main, cluster.addresses, onLine));
   const db = await connect(cluster.addresses);
   const queues = queuesOf(db);
   const producers = queues.flatMap((target) => {
@@ -136,22 +147,36 @@ export async function runJobs(plan: JobRunPlan): Promise<JobRunReport> {
   };
   const reach = (count: number): Promise<void> =>
     eventually(`${count} jobs`, async () => assert.ok(committed() >= count), DRAIN_WITHIN_MS);
+  let upgraded = 0;
+  /** Waits until a share of the jobs has committed, and replaces the workers that are due. */
+  const advanceTo = async (share: number): Promise<void> => {
+    for (; DEPLOYED_AT[upgraded]! <= share; upgraded++) {
+      await reach(plan.jobs * DEPLOYED_AT[upgraded]!);
+      plan.print(`${committed()} jobs, ${wrong.length} wrong; next: upgrade worker ${upgraded}`);
+      for (const producer of producers) producer.newShare = NEW_SHARE;
+      await workers[upgraded]!.upgrade();
+      // The old workers must meet a job of the new kind, even if a backlog comes before it.
+      const isRejected = async (): Promise<void> => assert.ok(failures.has("undecodable"));
+      await eventually("a job that is left to others", isRejected, DRAIN_WITHIN_MS);
+    }
+    await reach(plan.jobs * share);
+  };
   try {
     await recovered(nodes);
     const producing = Promise.all(producers.map(produce)).catch((error: unknown) => {
       onLine(`wrong: a producer has failed with ${String(error)}`);
     });
     for (const [index, { kind, ms }] of plan.faults.entries()) {
-      await reach((plan.jobs * (index + 1)) / (plan.faults.length + 1));
+      await advanceTo((index + 1) / (plan.faults.length + 1));
       if ((index + 1) % LAYOUT_CHANGE_EVERY === 0) await changeLayout(cluster, index);
       plan.print(`${committed()} jobs, ${wrong.length} wrong; next: ${kind} for ${ms} ms`);
       const leader = Number(queues[0]!.data.ownersOf(["any", "key"])[0]!.slice(1));
       const node = Math.random() < 0.7 ? leader : randomInt(plan.nodes);
-      await (WORKER_FAULTS[kind]?.(workers[randomInt(WORKERS)]!, ms) ??
+      await (WORKER_FAULTS[kind]?.(workers[randomInt(workers.length)]!, ms) ??
         NODE_FAULTS[kind]!(cluster, node, ms));
       await recovered(nodes);
     }
-    await reach(plan.jobs);
+    await advanceTo(1);
     isProducing = false;
     await producing;
     const isEmpty = (): Promise<void> => assertEmpty(db, queues);

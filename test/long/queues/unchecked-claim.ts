@@ -4,8 +4,8 @@
  */
 import { JobStore } from "#src/client/api/queues/job-store.ts";
 import { Worker } from "#src/client/api/queues/worker.ts";
-import { TransactionAttempt } from "#src/client/api/transaction-attempt.ts";
 import { patchGetter, patchMethod } from "../../support/simulator/bugs/patch.ts";
+import { QUEUE_BUGS } from "../../support/simulator/queues/bugs.ts";
 
 const ERROR_MS = 30_000;
 
@@ -19,5 +19,5 @@ patchMethod(Worker.prototype, "run", (run) => {
     return run.call(this);
   };
 });
-patchMethod(TransactionAttempt.prototype, "addCheck", () => () => {});
+QUEUE_BUGS.get("unchecked-completion")!.apply();
 await import("./worker-main.ts");
