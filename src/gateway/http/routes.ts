@@ -8,6 +8,7 @@ import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
 import { INDEX_ROUTES } from "./index-routes.ts";
 import { INSPECT_ROUTES } from "./inspect-routes.ts";
+import { JOB_ROUTES } from "./job-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
@@ -23,6 +24,7 @@ export const ROUTES: readonly Route[] = [
   RANGE_ROUTE,
   ...INDEX_ROUTES,
   QUEUES_ROUTE,
+  ...JOB_ROUTES,
   ...COLLECTION_ROUTES,
   ...INSPECT_ROUTES,
   ...BUCKET_CONTENTS_ROUTES,

@@ -191,7 +191,8 @@ async function callIndexRoutes(api: CheckedClient): Promise<void> {
   assert.equal((await api.call("GET /v1/indexes/indexed/byN/range?prefix=[1]")).length, 2);
   await api.call("GET /v1/indexes/indexed/byN/count");
   await api.call("PATCH /v1/buckets/mails/settings", { body: { indexes: QUEUE_INDEXES } });
-  await api.call("PUT /v1/kv/mails/a", { body: '{"state":"delayed","at":0,"value":1}' });
+  await api.call("POST /v1/queues/mails/jobs/a?priority=1", { body: "1" });
+  await api.call("POST /v1/queues/none/jobs/a", { body: "1", status: 404 });
   await eventually("the queue has been read", async () => {
     assert.match(JSON.stringify(await api.call("GET /v1/queues")), /"oldestDue"/);
   });

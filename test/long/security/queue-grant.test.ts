@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { connect, GrammeError } from "gramme";
+import { bytes, connect, GrammeError } from "gramme";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { BucketSettingsChange } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
@@ -22,7 +22,7 @@ async function createToken(name: string, ...grants: readonly string[]): Promise<
 }
 
 const root = await createToken("root", "admin", "read *", "write *");
-const names = ["mails", "sharded", "full", "other-index", "settings"];
+const names = ["mails", "posted", "sharded", "full", "other-index", "settings"];
 const worker = await createToken("worker", ...names.map((name) => `queue ${name}`));
 const monitor = await createToken("monitor", "monitor");
 const writer = await createToken("writer", "read new/*", "write new/*");
@@ -68,6 +68,43 @@ test("queue grant: it declares a queue, enqueues and works without a refusal", a
   await assert.rejects(db.bucket("sharded").configure({ indexes: { queue: null } }), {
     code: "FORBIDDEN",
   });
+});
+
+function send(token: string, line: string, body?: string | Uint8Array): Promise<Response> {
+  const [method, path] = line.split(" ") as [string, string];
+  const headers = { authorization: `Bearer ${token}` };
+  return fetch(`http://${at(http)}/v1/queues/${path}`, { method, headers, body: body ?? null });
+}
+
+test("queue grant: it enqueues over HTTP, but only in an existing queue", async () => {
+  const post = async (path: string, body: string | Uint8Array = "1", token = worker) =>
+    (await send(token, `POST posted/jobs/${path}`, body)).status;
+  assert.equal(await post("early"), 404);
+  const queue = db.queue("posted");
+  await queue.stats();
+  await eventually("an enqueue", async () => assert.equal(await post("low", '{"n":1}'), 204));
+  const dueAt = Date.now() + 3_600_000;
+  const statuses = [
+    await post("high?priority=5", '{"n":2}'),
+    await post('["ada",17]?tuple=true&delayMs=3600000&timeoutMs=10000'),
+    await post(`bytes?at=${dueAt}`, Uint8Array.of(0, 255)),
+    await post("both?at=1&delayMs=1"),
+    await post("refused", "1", writer),
+    await post("refused", "1", "gramme_unknown"),
+  ];
+  assert.deepEqual(statuses, [204, 204, 204, 400, 403, 401]);
+  assert.equal((await queue.get(["ada", 17]))?.state, "delayed");
+  const binary = (await db.queue("posted", bytes).get("bytes"))!;
+  assert.deepEqual([binary.at, [...binary.value]], [dueAt, [0, 255]]);
+  const [ran, stop] = [[] as unknown[], new AbortController()];
+  await queue.work(({ key, value }) => ran.push([key, value]) === 2 && stop.abort(), {
+    concurrency: 1,
+    signal: stop.signal,
+  });
+  assert.deepEqual(ran, [
+    ["high", { n: 2 }],
+    ["low", { n: 1 }],
+  ]);
 });
 
 test("prefix grant: an empty listing causes no refusal, and is checked if it may be", async () => {
