@@ -31,7 +31,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared",
   ],
   "src/backup": ["archive", "storage"],
-  "src/gateway": ["http grpc redis", "backend", "auth"],
+  "src/gateway": ["http grpc", "redis", "backend", "auth"],
   "src/gateway/redis": ["*", "commands", "session", "lua", "resp", "tasks"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "journal", "scan", "request"],

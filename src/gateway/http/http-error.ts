@@ -86,8 +86,10 @@ export class HttpError extends ExpectedError {
 const RETRY_AFTER_S = 1;
 
 /** Returns undefined for an unexpected exception, whose details must not reach the client. */
-export function errorResponse(error: unknown): HttpResponse | undefined {
-  if (error instanceof UnauthenticatedError) return errorResponse(unauthenticatedError(error));
+export function errorResponse(error: unknown, asText = false): HttpResponse | undefined {
+  if (error instanceof UnauthenticatedError) {
+    return errorResponse(unauthenticatedError(error), asText);
+  }
   if (!(error instanceof HttpError || GrammeError.is(error))) return undefined;
   const status = STATUS_OF[error.code];
   const headers: Record<string, string> = error instanceof HttpError ? { ...error.headers } : {};
@@ -97,7 +99,14 @@ export function errorResponse(error: unknown): HttpResponse | undefined {
   } else if (status === 503) {
     headers["retry-after"] = String(RETRY_AFTER_S);
   }
-  return { ...jsonResponse({ error: errorDocument(error) }, status), headers };
+  const document = { error: asText ? errorText(error) : errorDocument(error) };
+  return { ...jsonResponse(document, status), headers };
+}
+
+/** The message of a `GrammeError` already has its code and its remedy. */
+function errorText(error: GrammeError | HttpError): string {
+  const { code, message, remedy } = error;
+  return error instanceof HttpError ? `${code}: ${message}. ${remedy}.` : message;
 }
 
 function unauthenticatedError({ message }: UnauthenticatedError): HttpError {

@@ -583,6 +583,13 @@ test("http: a page of another site cannot write, and a stored value is sandboxed
   assert.equal(headers.get("x-content-type-options"), "nosniff");
 });
 
+test("http: a store without a cluster refuses Redis commands, with an error as text", async () => {
+  const headers = { "content-type": "application/json" };
+  const response = await request("/", { method: "POST", headers, body: '["ping"]' });
+  assert.equal(response.status, 501);
+  assert.match(await response.text(), /^{"error":"NOT_IMPLEMENTED: /);
+});
+
 test("http: a page of another site cannot start a feed, with any headers that it can send", async () => {
   const statusOf = async (line: string, ...headers: string[]): Promise<string> => {
     const lines = [`${line} HTTP/1.1`, "host: localhost:1", "connection: close", ...headers];

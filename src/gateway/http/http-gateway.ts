@@ -30,6 +30,8 @@ import { HostCheck } from "../backend/host-check.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import { GatewayConnections } from "../backend/gateway-connections.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
+import type { RunningNode } from "../../server/lifecycle/start-node.ts";
+import type { UpstashLayer } from "../redis/upstash-layer.ts";
 import { assertSameSite, Cors } from "./cors.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
@@ -63,6 +65,11 @@ const WRONG_HOST = new HttpError(
   "a gateway without tokens does not accept this name in the Host header, to prevent DNS rebinding",
   "Use the gateway's IP address, set --tokens, or add the origin of the URL to --http-cors-origins",
 );
+const NO_REDIS = new HttpError(
+  "NOT_IMPLEMENTED",
+  "a store that is not a member of a cluster serves no Redis commands",
+  "Use the HTTP port of gramme start, or of open({ node, http })",
+);
 
 export class HttpGateway {
   /** The bound address, with the actual port. */
@@ -70,6 +77,7 @@ export class HttpGateway {
   readonly #server: Server;
   readonly #tlsAcceptor: SecureAcceptor | undefined;
   readonly #limits: HttpLimits;
+  readonly #config: GatewayConfig;
   readonly #authenticator: Authenticator;
   readonly #cors: Cors;
   readonly #hosts: HostCheck;
@@ -81,6 +89,7 @@ export class HttpGateway {
   readonly #connections: GatewayConnections;
   /** Connections that have not sent a request yet. They are closed immediately at shutdown. */
   readonly #unusedSockets: Set<Socket> = new Set();
+  #upstash: Promise<UpstashLayer> | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
 
   private constructor(deps: HttpGatewayDeps) {
@@ -90,6 +99,7 @@ export class HttpGateway {
     this.#metrics = metrics;
     this.#server = server;
     this.address = formatAddress(config.address);
+    this.#config = config;
     this.#authenticator = config.authenticator;
     this.#hosts = deps.hosts;
     this.#limits = limits;
@@ -181,9 +191,18 @@ export class HttpGateway {
     this.#tlsAcceptor?.close();
     for (const socket of this.#unusedSockets) socket.destroy();
     await closeWithin(this.#server, drainMs, () => this.#server.closeAllConnections());
-    await this.#backend.close();
+    await Promise.all([this.#backend.close(), this.#upstash?.then((layer) => layer.close())]);
     this.#metrics.stop();
   }
+
+  /** The Redis gateway is loaded for the first request that needs it, which keeps startup fast. */
+  readonly #loadUpstash = (): Promise<UpstashLayer> => {
+    const { node } = this.#backend;
+    if (!isMember(node)) throw NO_REDIS;
+    return (this.#upstash ??= import("../redis/upstash-layer.ts").then((module) => {
+      return new module.UpstashLayer(node, this.#config);
+    }));
+  };
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { method = "", url = "", socket } = request;
@@ -239,14 +258,12 @@ export class HttpGateway {
     response: ServerResponse,
     lease: BufferLease,
   ): Promise<HttpResponse> {
+    const { method = "", url = "" } = request;
     try {
       if (!this.#hosts.accepts(request)) throw WRONG_HOST;
       const preflight = this.#cors.preflight(request);
       if (preflight !== undefined) return preflight;
-      const { route, pathParams, query } = this.#router.find(
-        request.method ?? "",
-        request.url ?? "",
-      );
+      const { route, pathParams, query } = this.#router.find(method, url);
       if (this.#authenticator.file === undefined && !this.#cors.allows(request)) {
         assertSameSite(request, route);
       }
@@ -256,21 +273,33 @@ export class HttpGateway {
       };
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
       const ended = (): AbortSignal => createCloseSignal(response);
+      const holdBytes = (bytes: number): boolean => {
+        lease.add(bytes);
+        return !request.socket.destroyed;
+      };
       const { authorization } = request.headers;
       const address = this.#connections.find(request.socket)?.remote ?? "";
       const client = { protocol: "http", address, command: route.name } as const;
       const guard = this.#authenticator.authenticate(authorization, route.auth, client);
       const caller = { authenticator: this.#authenticator, header: authorization, client };
       const named = withClient(guard, { protocol: "http", address });
-      const ctx = new RouteContext(this.#backend, this.#scrape, named, caller);
-      return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
+      const ctx = new RouteContext(this.#backend, this.#scrape, named, caller, this.#loadUpstash);
+      return await route.handle(
+        { pathParams, query, header, body, closeSignal: ended, holdBytes },
+        ctx,
+      );
     } catch (error) {
-      const result = errorResponse(error);
+      const asText = this.#router.routeOf(method, url)?.hasTextErrors;
+      const result = errorResponse(error, asText);
       if (result !== undefined) return result;
       this.#onBug(error);
-      return errorResponse(INTERNAL)!;
+      return errorResponse(INTERNAL, asText)!;
     }
   }
+}
+
+function isMember(node: ServedNode): node is RunningNode {
+  return "pubSubBuffer" in node;
 }
 
 function createDeps(

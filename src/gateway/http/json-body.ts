@@ -103,7 +103,7 @@ export function parseJsonBody<Body>(
 ): Body {
   const document = parseJson(bytes, hasValues);
   // Valibot accepts an array in place of an object that has no required fields.
-  if (Array.isArray(document)) throw malformed("body must be an object");
+  if (Array.isArray(document) && schema.type !== "array") throw malformed("body must be an object");
   const result = v.safeParse(schema, document, {
     // Collecting every issue of a large body would take unbounded memory.
     abortEarly: true,

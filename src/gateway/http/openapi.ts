@@ -2,7 +2,7 @@
 import type { JsonSchema } from "@valibot/to-json-schema";
 import { VERSION } from "../../server/version.ts";
 import { JSON_TYPE } from "./response.ts";
-import { component, RESPONSE_SCHEMAS, STRING } from "./response-schemas.ts";
+import { component, jsonBody, RESPONSE_SCHEMAS, STRING } from "./response-schemas.ts";
 import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/buckets/level.ts";
 import { reportComponents } from "./report-route.ts";
@@ -23,6 +23,7 @@ const FAILED = contentOf({
   ...FAILURE,
   description: "An error. With status 503, Retry-After gives the delay before a retry",
 });
+const FAILED_AS_TEXT = contentOf(jsonBody("An error", component("TextFailure")));
 
 export function openApi(routes: readonly Route[]): object {
   const paths: Record<string, Record<string, object>> = {};
@@ -66,7 +67,7 @@ function operationOf(route: Route): object {
       : { requestBody: { required: true, ...contentOf(requestBody) } }),
     responses: {
       ...Object.fromEntries(responses),
-      default: { $ref: "#/components/responses/Failed" },
+      default: route.hasTextErrors ? FAILED_AS_TEXT : { $ref: "#/components/responses/Failed" },
     },
   };
 }

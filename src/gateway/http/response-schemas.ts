@@ -87,6 +87,7 @@ export const RESPONSE_SCHEMAS: Fields = {
     },
   ),
   Failure: object({ error: component("Error") }),
+  TextFailure: object({ error: described(STRING, "A message that starts with its code") }),
   TextOrBytes: anyOf(STRING, object({ base64: BASE64 })),
   Value: described(object({}, VALUE), "It has exactly one of value, text and base64"),
   Entry: described(

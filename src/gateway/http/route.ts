@@ -17,6 +17,7 @@ import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
 import type { QueueMonitor } from "../backend/queue-monitor.ts";
 import type { Readiness } from "../backend/readiness.ts";
+import type { UpstashLayer, UpstashRequest } from "../redis/upstash-layer.ts";
 import type { HttpResponse } from "./response.ts";
 
 export type HttpMethod = "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
@@ -54,6 +55,8 @@ export interface Route {
   readonly auth: AuthRequirement;
   /** Set for a GET that has an effect, so that pages of other sites may not send it. */
   readonly changesState?: true;
+  /** Set if the route's clients expect a string as the field `error`. */
+  readonly hasTextErrors?: true;
   /** The OpenAPI `operationId`, which generated clients use as the method name. */
   readonly name: string;
   readonly description: string;
@@ -80,6 +83,8 @@ export interface RouteRequest {
   body(): Promise<Uint8Array>;
   /** Returns a signal that is aborted when the response ends or the client disconnects. */
   closeSignal(): AbortSignal;
+  /** Counts memory until the response ends. Returns false once the connection is closed. */
+  readonly holdBytes: (bytes: number) => boolean;
 }
 
 interface CallerCredential {
@@ -97,17 +102,20 @@ export class RouteContext {
   readonly #backend: GatewayBackend;
   readonly #guard: ScopeGuard;
   readonly #caller: CallerCredential;
+  readonly #upstash: () => Promise<UpstashLayer>;
 
   constructor(
     backend: GatewayBackend,
     metrics: () => string | Promise<string>,
     guard: ScopeGuard,
     caller: CallerCredential,
+    upstash: () => Promise<UpstashLayer>,
   ) {
     this.#backend = backend;
     this.metrics = metrics;
     this.#guard = guard;
     this.#caller = caller;
+    this.#upstash = upstash;
   }
 
   get readiness(): Readiness {
@@ -166,6 +174,16 @@ export class RouteContext {
 
   rules(bucket: string): BucketRules {
     return this.#backend.rules(bucket);
+  }
+
+  /** Runs Redis commands with the caller's token. */
+  async runRedis(
+    request: Omit<UpstashRequest, "token" | "remote">,
+  ): ReturnType<UpstashLayer["run"]> {
+    const { authenticator, header, client } = this.#caller;
+    const layer = await this.#upstash();
+    const token = authenticator.logIn(header, client);
+    return layer.run({ ...request, token, remote: client.address });
   }
 
   async status(): Promise<NodeStatus> {

@@ -16,6 +16,7 @@ import { QUEUES_ROUTE } from "./queues-route.ts";
 import { RANGE_ROUTE } from "./range-route.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
+import { UPSTASH_ROUTES } from "./upstash-routes.ts";
 import { ADMIN_ROUTES } from "./admin-routes.ts";
 
 export const ROUTES: readonly Route[] = [
@@ -31,6 +32,7 @@ export const ROUTES: readonly Route[] = [
   ...BUCKET_SETTINGS_ROUTES,
   ...CHANGES_ROUTES,
   ...BATCH_ROUTES,
+  ...UPSTASH_ROUTES,
   ...NODE_ROUTES,
   ...ADMIN_ROUTES,
   ...CONSOLE_ROUTES,

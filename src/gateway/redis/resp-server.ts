@@ -6,6 +6,7 @@
 import { randomInt } from "node:crypto";
 import { TransientMap } from "../../core/base/transient-map.ts";
 import { createServer, type Server, type Socket } from "node:net";
+import type { Token } from "../../net/auth/token.ts";
 import type { TokenFile } from "../../net/auth/token-file.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
@@ -14,7 +15,7 @@ import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { GatewayOptions } from "../backend/gateway-settings.ts";
+import type { GatewayConfig, GatewayOptions } from "../backend/gateway-settings.ts";
 import { acceptTls, announceListener, closeWithin, listenAt } from "../backend/listening.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
@@ -95,6 +96,14 @@ export class RespServer implements RespServerState {
     return server;
   }
 
+  /** Returns a server that serves only the connections that are passed to `acceptRequest`. */
+  static withoutPort(node: RunningNode, config: GatewayConfig): RespServer {
+    const plain = { credentials: undefined, isCluster: false, published: undefined };
+    const server = new RespServer(node, { ...config, ...plain });
+    server.#followLayout();
+    return server;
+  }
+
   private constructor(node: RunningNode, config: RespConfig) {
     const { authenticator, isCluster, published } = config;
     this.#node = node;
@@ -161,6 +170,13 @@ export class RespServer implements RespServerState {
     return this.#node.host.subsystems.sizeLimits.report();
   }
 
+  /** Serves the commands of one HTTP request. Without a valid token, they get `NOAUTH`. */
+  acceptRequest(socket: Socket, remote: string, token: Token | undefined): void {
+    const session = this.#onConnection(socket, remote);
+    session.mayBlock = false;
+    if (token !== undefined) session.logIn(token);
+  }
+
   disconnect(session: RedisSession): void {
     this.#connections.get(session)?.destroy("killed by another client");
   }
@@ -181,13 +197,17 @@ export class RespServer implements RespServerState {
     await this.members.close();
   }
 
-  async #listen(address: Address): Promise<void> {
-    const bound = await listenAt(this.#server, address);
+  #followLayout(): void {
     this.#stopFollowingLayout = this.#node.host.onEvent(({ kind }) => {
       if (kind !== "layout-adopted") return;
       // A listener must not call back into the node, as the end of a blocking command would.
       queueMicrotask(() => this.#connections.forEach((connection) => connection.followDatabase()));
     });
+  }
+
+  async #listen(address: Address): Promise<void> {
+    const bound = await listenAt(this.#server, address);
+    this.#followLayout();
     this.port = bound.port;
     this.address = formatAddress(bound);
     const name = this.slots === undefined ? "redis" : CLUSTER_LISTENER;
@@ -195,11 +215,11 @@ export class RespServer implements RespServerState {
     if (this.slots === undefined) this.#node.host.redisClients = (call) => runForPeer(this, call);
   }
 
-  #onConnection(socket: Socket): void {
+  #onConnection(socket: Socket, remote = remoteOf(socket)): RedisSession {
     const { socketEnv } = this.#node;
     const { limits } = this.#node.settings;
     this.stats.onConnection(socket);
-    const session = new RedisSession(++this.#lastId, remoteOf(socket), localOf(socket), this);
+    const session = new RedisSession(++this.#lastId, remote, localOf(socket), this);
     // Without tokens, a connection pool may open connections long before it uses them.
     const timeoutMs = this.tokens === undefined ? Infinity : limits.handshakeTimeoutMs;
     const entry = UNAUTHENTICATED.addConnection(socket, timeoutMs);
@@ -225,6 +245,7 @@ export class RespServer implements RespServerState {
       onClosed,
     };
     this.#connections.set(session, new RespConnection(socket, session, deps));
+    return session;
   }
 }
 

@@ -80,7 +80,8 @@ class CheckedClient {
     const subject = `${line}: ${response.status} ${text.slice(0, 2_000)}`;
     assert.ok(status === undefined ? response.ok : response.status === status, subject);
     if (response.ok) this.untested.delete(operationId);
-    const failed: Described = { content: { "application/json": { schema: { $ref: "Failure" } } } };
+    const shared: Described = { content: { "application/json": { schema: { $ref: "Failure" } } } };
+    const failed = responses["default"]!.content ? responses["default"] : shared;
     const described = responses[response.status] ?? (response.status >= 400 ? failed : undefined);
     assert.ok(described !== undefined, subject);
     if (response.status < 400) assertHeaders(response.headers, described, subject);
@@ -198,6 +199,20 @@ async function callIndexRoutes(api: CheckedClient): Promise<void> {
   });
 }
 
+async function callRedisRoutes(api: CheckedClient): Promise<void> {
+  await api.call("POST /", { body: ["set", "a", 1] });
+  await api.call("POST /", { body: ["lpop", "a"], status: 400 });
+  for (const path of ["pipeline", "multi-exec"]) {
+    await api.call(`POST /${path}`, {
+      body: [
+        ["get", "a"],
+        ["lpop", "a"],
+      ],
+    });
+    await api.call(`POST /${path}`, { body: "[]", status: 415 });
+  }
+}
+
 async function callFeedRoutes(api: CheckedClient, base: string): Promise<void> {
   const [ready] = await api.call("GET /v1/watch/shop", { until: /event: ready/ });
   const cursor = ready!["cursor"] as string;
@@ -257,6 +272,7 @@ test("openapi: the requests and responses of every operation match the document"
   await callValueRoutes(api);
   await callListingRoutes(api);
   await callIndexRoutes(api);
+  await callRedisRoutes(api);
   await callFeedRoutes(api, base);
   await callNodeRoutes(api);
   await api.call("DELETE /v1/buckets/shop/settings");

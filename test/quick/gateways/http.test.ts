@@ -83,10 +83,13 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
 
 test("http: docs/reference/http.md lists every route", () => {
   for (const { method, path } of ROUTES) {
-    const row = DOC.split("\n").find(
+    const rows = DOC.split("\n").filter(
       (line) => line.startsWith("|") && line.includes(`\`${path}\``),
     );
-    assert.ok(row?.includes(`\`${method}\``), `${method} ${path}`);
+    assert.ok(
+      rows.some((row) => row.includes(`\`${method}\``)),
+      `${method} ${path}`,
+    );
   }
 });
 

@@ -21,7 +21,14 @@ export type ScriptLimit = Pick<TimeLimit, keyof TimeLimit>;
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
 /** The memory that a cached script needs in addition to its source. */
 const ENTRY_BYTES = 1_024;
-const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+const FLAGS = [
+  "no-writes",
+  "allow-oom",
+  "allow-stale",
+  "no-cluster",
+  "allow-cross-slot-keys",
+  "allow-key-locking",
+];
 
 /** Exercises each patch of the interpreter that concerns numbers. */
 const SELF_TEST = `return 10 / 2 .. " " .. 0x100000000 * "4294967296" .. " " .. tonumber("inf") ..

@@ -31,6 +31,7 @@ export interface BlockingCall {
 /** The part of a session that a blocking command uses. */
 export interface BlockingSession {
   readonly bucket: string;
+  readonly mayBlock: boolean;
   isClosing: boolean;
   readonly isInputEnded: boolean;
   /** Called with true when the first attempt has yielded nothing, and with false at the end. */
@@ -47,6 +48,10 @@ const CLIENT_KEYS_MAX = 1_024;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A wait that ends with this closes its connection without a reply, as in Redis. */
 const NO_REPLY = new PushReply([]);
+const NO_BLOCKING = new ErrorReply(
+  "ERR a blocking command needs a connection; send it to the Redis port, or use the form that " +
+    "does not block",
+);
 
 export class BlockedClients {
   readonly #queues: WaitQueues;
@@ -77,6 +82,7 @@ export class BlockedClients {
 
   /** Makes attempts until one yields a reply. Resolves to a null array after the timeout. */
   wait(session: BlockingSession, call: BlockingCall): Promise<RespReply> {
+    if (!session.mayBlock) return Promise.resolve(NO_BLOCKING);
     const keys = call.keys.map((key) => redisKey(session.bucket, key));
     return new Promise((resolve) => {
       this.#enders.set(session, (reply) => wait.end(reply));

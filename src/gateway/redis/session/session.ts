@@ -135,6 +135,8 @@ export class RedisSession implements IsolatingSession {
   /** The hash of each watched key's record at the time of `WATCH`. */
   readonly watched: Map<Key, Uint8Array> = new Map();
   suppression: ReplySuppression = "none";
+  /** It is false for an HTTP request, which cannot tell whether a popped element was delivered. */
+  mayBlock = true;
   /** The connection closes once all pending replies are sent. */
   isClosing = false;
   /** The client has half-closed the connection, and may still be reading replies. */
