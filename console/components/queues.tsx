@@ -8,8 +8,8 @@ import { Badge } from "./badge.tsx";
 import { formatCount, formatDuration } from "./format.ts";
 import { type Column, Table } from "./table.tsx";
 
-const POLL_MS = 3_000;
-const HEADERS: Readonly<Record<JobState, string>> = {
+export const QUEUE_POLL_MS = 3_000;
+export const JOB_STATE_TITLES: Readonly<Record<JobState, string>> = {
   delayed: "Delayed",
   waiting: "Waiting",
   ready: "Ready",
@@ -19,18 +19,22 @@ const HEADERS: Readonly<Record<JobState, string>> = {
   scheduled: "Schedules",
 };
 
+export function isJobState(text: string): text is JobState {
+  return Object.hasOwn(JOB_STATE_TITLES, text);
+}
+
 export function useQueues(): readonly QueueDocument[] {
-  return usePoll<{ queues: QueueDocument[] }>("v1/queues", POLL_MS).data?.queues ?? [];
+  return usePoll<{ queues: QueueDocument[] }>("v1/queues", QUEUE_POLL_MS).data?.queues ?? [];
 }
 
 export function QueueTable({ queues }: { readonly queues: readonly QueueDocument[] }) {
   const { can } = useGrants();
   const link = (bucket: string, state: JobState, text: string) => {
-    const href = hrefOf("data", { bucket, index: "queue", prefix: JSON.stringify([state]) });
+    const href = hrefOf("data", { bucket, jobs: state });
     return can("read", `${bucket}/`) ? <a href={href}>{text}</a> : text;
   };
   const countColumn = (state: JobState): Column<QueueDocument> => ({
-    header: HEADERS[state],
+    header: JOB_STATE_TITLES[state],
     isNumeric: true,
     cell: ({ name, counts, capped = [] }) => {
       if (counts === undefined) return "?";
@@ -40,7 +44,7 @@ export function QueueTable({ queues }: { readonly queues: readonly QueueDocument
   });
   const columns: readonly Column<QueueDocument>[] = [
     { header: "Queue", cell: ({ name }) => <strong>{name}</strong> },
-    ...(Object.keys(HEADERS) as JobState[]).map(countColumn),
+    ...(Object.keys(JOB_STATE_TITLES) as JobState[]).map(countColumn),
     {
       header: "Oldest due job",
       isNumeric: true,

@@ -17,9 +17,17 @@ export function useDataRoute() {
   };
   /** Keeps the bucket and the query, and closes the side panel unless the change opens one. */
   const hrefWith = (change: Change) => {
-    const all = Object.entries({ bucket: get("bucket"), ...query, ...change });
+    const all = Object.entries({ bucket: get("bucket"), jobs: get("jobs"), ...query, ...change });
     return hrefOf("data", Object.fromEntries(all.filter(([, value]) => value !== "")));
   };
   const go = (change: Change) => void (location.hash = hrefWith(change));
-  return { bucket: get("bucket"), key: get("key"), panel: get("panel"), query, hrefWith, go };
+  return {
+    bucket: get("bucket"),
+    key: get("key"),
+    panel: get("panel"),
+    jobs: get("jobs"),
+    query,
+    hrefWith,
+    go,
+  };
 }

@@ -6,13 +6,14 @@ import { useGrants } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Button } from "../../components/button.tsx";
-import { QueueTable, useQueues } from "../../components/queues.tsx";
+import { isJobState, QueueTable, useQueues } from "../../components/queues.tsx";
 import { EmptyState, ErrorState, Loading } from "../../components/states.tsx";
 import { hrefOf, navigate } from "../../route.ts";
 import { BucketList } from "./bucket-list.tsx";
 import { SettingsPanel, summaryOf } from "./bucket-settings.tsx";
 import { grantSubjectOf } from "./bytes.ts";
 import { useDataRoute } from "./data-route.ts";
+import { JobList } from "./job-list.tsx";
 import { KeyPanel, NewKeyPanel } from "./key-panel.tsx";
 import { KeyResults } from "./key-results.tsx";
 import { QueryBar } from "./query-bar.tsx";
@@ -66,12 +67,16 @@ export function DataView() {
 }
 
 function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
-  const { query, key, panel, go } = useDataRoute();
+  const { query, key, panel, jobs, go } = useDataRoute();
   const [consistency, setConsistency] = useState("");
   const { kind, indexes = {} } = settings;
   const isLinearizable = kind === "linearizable";
   const ref = { bucket, isLinearizable, consistency: isLinearizable ? "" : consistency };
-  const canWrite = useGrants().can("write", `${bucket}/${grantSubjectOf(query.prefix)}`);
+  const { can } = useGrants();
+  const isQueue = Object.hasOwn(indexes, "queue");
+  const showsJobs = isQueue && isJobState(jobs);
+  // The bucket of a queue refuses plain writes.
+  const canWrite = !isQueue && can("write", `${bucket}/${grantSubjectOf(query.prefix)}`);
   const onDropped = () => {
     navigate("data");
     onChange();
@@ -94,9 +99,11 @@ function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
           )}
         </div>
       </div>
-      {Object.hasOwn(indexes, "queue") && <QueueSummary bucket={bucket} />}
-      <QueryBar key={JSON.stringify(query)} indexes={indexes} />
-      {query.index !== "" && !Object.hasOwn(indexes, query.index) ? (
+      {isQueue && <QueueSummary bucket={bucket} />}
+      {!showsJobs && <QueryBar key={JSON.stringify(query)} indexes={indexes} />}
+      {showsJobs ? (
+        <JobList key={jobs} queue={bucket} state={jobs} />
+      ) : query.index !== "" && !Object.hasOwn(indexes, query.index) ? (
         <EmptyState title={`This bucket has no index ${query.index}`}>
           <a href={hrefOf("data", { bucket })}>List all keys</a>
         </EmptyState>
@@ -124,5 +131,11 @@ function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
 
 function QueueSummary({ bucket }: { readonly bucket: string }) {
   const queues = useQueues().filter(({ name }) => name === bucket);
-  return queues.length === 0 ? null : <QueueTable queues={queues} />;
+  if (queues.length === 0) return null;
+  // Without the wrapper, a long list of jobs would shrink this table.
+  return (
+    <div>
+      <QueueTable queues={queues} />
+    </div>
+  );
 }

@@ -9,21 +9,16 @@ type Fields = Readonly<Record<string, unknown>>;
 
 const FIELDS_MAX = 24;
 const CELL_LENGTH_MAX = 120;
-/** The table of a queue starts with these fields, in reverse order, so that no value hides them. */
-const JOB_FIELDS = ["value", "cron", "error", "failures", "at"];
 /** The names of fields whose numbers may be times, such as `createdAt` or `updated_at`. */
 const TIME_FIELD = /[a-z]At$|_at$|^(at|timestamp|time|date)$/;
 /** Unix milliseconds from 2001 to 2096. */
 const [TIME_MS_MIN, TIME_MS_MAX] = [1e12, 4e12];
 
 export function KeyTable({ keys }: { readonly keys: readonly ListedKey[] }) {
-  const { key: selected, query, hrefWith, go } = useDataRoute();
+  const { key: selected, hrefWith, go } = useDataRoute();
   const changed = useChanged(keys);
   const partCount = Math.max(...keys.map(({ parts }) => parts.length));
   const names = [...new Set(keys.flatMap((row) => Object.keys(fieldsOf(row) ?? {})))];
-  if (query.index === "queue") {
-    names.sort((one, other) => JOB_FIELDS.indexOf(other) - JOB_FIELDS.indexOf(one));
-  }
   const columns = names.slice(0, FIELDS_MAX).map((name) => columnOf(name, keys));
   const hasValueColumn = columns.length === 0 || keys.some((row) => !fieldsOf(row));
   return (

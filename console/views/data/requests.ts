@@ -1,4 +1,5 @@
 /** The requests of the Data view. An edit carries the context or version that was read. */
+import type { JobState } from "#src/client/api/queues/queue-contract.ts";
 import type {
   CopyDocument,
   KeyContents,
@@ -203,14 +204,33 @@ export async function dropBucket(bucket: string): Promise<void> {
   await request(bucketUrl(bucket, ""), { method: "DELETE", timeoutMs: WHOLE_BUCKET_TIMEOUT_MS });
 }
 
+export function jobsUrl(queue: string, state: JobState): string {
+  return jobsPath(queue) + queryOf({ state });
+}
+
+export async function replayJob(queue: string, name: string): Promise<void> {
+  await request(keyUrl(jobsPath(queue), name, "/replay"), { method: "POST" });
+}
+
+/** It fails if the job has left the state in which it was shown. */
+export async function cancelJob(queue: string, name: string, state: JobState): Promise<void> {
+  await request(keyUrl(jobsPath(queue), name, "", { state }), { method: "DELETE" });
+}
+
 function urlOf(route: string, ref: BucketRef | KeyTarget, params = {}): string {
   const path = `v1/${route}/${segment(ref.bucket)}`;
   const all = { consistency: ref.consistency, ...params };
-  if (!("name" in ref)) return path + queryOf(all);
-  if (isTupleName(ref.name)) {
-    return `${path}/${segment(ref.name)}${queryOf({ ...all, tuple: "true" })}`;
-  }
-  return `${path}/${base64Url(unescapeKey(ref.name))}${queryOf(all)}`;
+  return "name" in ref ? keyUrl(path, ref.name, "", all) : path + queryOf(all);
+}
+
+function keyUrl(path: string, name: string, route: string, params = {}): string {
+  return isTupleName(name)
+    ? `${path}/${segment(name)}${route}${queryOf({ ...params, tuple: "true" })}`
+    : `${path}/${base64Url(unescapeKey(name))}${route}${queryOf(params)}`;
+}
+
+function jobsPath(queue: string): string {
+  return `v1/queues/${segment(queue)}/jobs`;
 }
 
 function bucketUrl(bucket: string, route: string, params = {}): string {

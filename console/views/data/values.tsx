@@ -50,15 +50,7 @@ export function Members({
 }: MembersProps) {
   const column = (header: string, part: keyof PartDocument) => ({
     header,
-    cell: (member: PartDocument) => {
-      const [value, { bytes }] = [storedOf(member[part]!), member[part]!];
-      return (
-        <code>
-          {escapeKey(value)}
-          {bytesOf(value).length < bytes && "…"}
-        </code>
-      );
-    },
+    cell: (member: PartDocument) => <code>{previewOf(member[part]!)}</code>,
   });
   const columns = [
     ...(type === "list"
@@ -80,6 +72,12 @@ export function Members({
       </small>
     </>
   );
+}
+
+/** Returns a value as one line, which ends with an ellipsis if the document has only a part. */
+export function previewOf(shown: ValueDocument): string {
+  const value = storedOf(shown);
+  return escapeKey(value) + (bytesOf(value).length < shown.bytes ? "…" : "");
 }
 
 /** Returns the displayed lines that all of the values have. */

@@ -90,7 +90,7 @@ function partDocuments(dataType: DataType, parts: readonly Part[]): readonly Par
   }));
 }
 
-function valueDocument(value: Uint8Array, bytesMax: number): ValueDocument {
+export function valueDocument(value: Uint8Array, bytesMax: number): ValueDocument {
   return { ...(value.length <= bytesMax && valueFields(value)), ...firstBytes(value, bytesMax) };
 }
 

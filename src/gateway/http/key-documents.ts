@@ -1,4 +1,5 @@
 /** The responses of the routes that inspect data. The console imports these types. */
+import type { JobInfo } from "../../client/api/queues/queue-contract.ts";
 import type { QueueStats } from "../../client/api/queues/queue-stats.ts";
 import type { ReplicaCopy } from "../../client/scan/compare-copies.ts";
 
@@ -32,6 +33,15 @@ export interface QueueDocument extends Partial<Pick<QueueStats, "counts" | "capp
   /** It has the key only if the token may read the queue. */
   readonly oldestDue?: Omit<NonNullable<QueueStats["oldestDue"]>, "key"> & Partial<KeyFields>;
 }
+
+/** The response of `GET /v1/queues/{queue}/jobs`. */
+export interface JobsDocument {
+  readonly jobs: readonly JobDocument[];
+  readonly hasMore: boolean;
+}
+
+export type JobDocument = KeyFields &
+  Omit<JobInfo<unknown>, "key" | "value"> & { readonly value: ValueDocument };
 
 /** A value, or its first bytes if the document limits its size. */
 export type ValueDocument = TextOrBase64 & {

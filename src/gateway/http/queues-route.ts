@@ -4,7 +4,16 @@ import { JOB_STATES, type QueueStats } from "../../client/api/queues/queue-stats
 import { assertWithinRate } from "../auth/authorized-backend.ts";
 import type { QueueDocument } from "./key-documents.ts";
 import { jsonResponse, keyFields } from "./response.ts";
-import { INTEGER, jsonBody, KEY, list, object, STRING, STRINGS } from "./response-schemas.ts";
+import {
+  INTEGER,
+  jsonBody,
+  KEY,
+  list,
+  object,
+  oneOf,
+  STRING,
+  STRINGS,
+} from "./response-schemas.ts";
 import type { Route } from "./route.ts";
 
 const QUEUE = object(
@@ -12,7 +21,7 @@ const QUEUE = object(
   {
     counts: object(Object.fromEntries(JOB_STATES.map((state) => [state, INTEGER]))),
     capped: STRINGS,
-    oldestDue: object({ state: STRING, ageMs: INTEGER }, KEY),
+    oldestDue: object({ state: oneOf(...JOB_STATES), ageMs: INTEGER }, KEY),
   },
 );
 

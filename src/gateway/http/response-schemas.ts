@@ -41,7 +41,7 @@ function nullable(schema: JsonSchema): JsonSchema {
   return anyOf(schema, NULL);
 }
 
-function oneOf(...values: readonly string[]): JsonSchema {
+export function oneOf(...values: readonly string[]): JsonSchema {
   return { type: "string", enum: [...values] };
 }
 

@@ -12,18 +12,21 @@ import type {
   MemberOverview,
 } from "#src/core/node/reports/cluster-view.ts";
 import type { HistoryView } from "#src/core/node/reports/history.ts";
+import { connect } from "gramme";
 import { PROBLEM_KINDS } from "#src/core/node/reports/problems.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
+import { failJobs } from "../../support/filled-queue.ts";
 import { at, freePorts } from "../../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
 
 const ENV = { GRAMME_SECRET: "the shared secret of the console test cluster" };
 const folder = mkdtempSync(join(tmpdir(), "gramme-console-"));
 const tokenFile = join(folder, "tokens.json");
-const tokens = { operator: "", shop: "" };
+const tokens = { operator: "", shop: "", worker: "", viewer: "" };
 let nodes: readonly RunningProcess[] = [];
 let origin = "";
+let seed = "";
 
 before(async () => {
   const create = async (name: string, ...grants: readonly string[]): Promise<string> => {
@@ -32,8 +35,11 @@ before(async () => {
   };
   tokens.operator = await create("operator", "monitor", "read *", "write *");
   tokens.shop = await create("shop", 'read carts/["ada"]');
+  tokens.worker = await create("worker", "queue mails");
+  tokens.viewer = await create("viewer", "read mails/*");
   const [http, ...addresses] = (await freePorts(4)).map(at);
   origin = `http://${http}`;
+  seed = addresses[0]!;
   const peers = addresses.map((address, index) => `n${index}=${address}@rack-${index}`).join();
   nodes = await Promise.all(
     addresses.map((address, index) => {
@@ -96,6 +102,25 @@ browserTest(
   },
   { expectedFailures: /^401 / },
 );
+
+browserTest("console: only a token that may write a queue can discard its jobs", async (page) => {
+  await using db = await connect([seed], { token: tokens.worker });
+  const queue = db.queue<string>("mails");
+  await queue.enqueue("a/b", "hello");
+  await failJobs(queue, 1);
+  await page.goto(`${origin}/#/data?bucket=mails&jobs=dead`);
+  await signIn(page, tokens.viewer);
+  const letter = page.getByRole("row", { name: "no such mailbox" });
+  await letter.waitFor();
+  assert.equal(await letter.getByRole("button").count(), 0);
+  await page.getByRole("button", { name: "Sign out" }).click();
+
+  await signIn(page, tokens.worker);
+  await page.getByRole("button", { name: "Discard a/b" }).click();
+  await page.getByRole("button", { name: "Discard dead letter" }).click();
+  await page.getByText("No jobs are in this state").waitFor();
+  assert.equal(await queue.get("a/b"), undefined);
+});
 
 browserTest(
   "console: it shows a healthy cluster, its traffic and a key's replicas",

@@ -415,20 +415,54 @@ browserTest("data: a bucket is dropped", async (page) => {
   assert.deepEqual(await (await fetch(`${base}/v1/buckets/old/count`)).json(), { count: 0 });
 });
 
-browserTest("data: the Overview leads to the dead letters of a queue", async (page) => {
-  await using db = await connect(dev.addresses);
-  await fillQueue(db, "mails");
-  await page.goto(base);
-  const row = page
-    .getByRole("table", { name: "Jobs by state" })
-    .getByRole("row", { name: "mails" });
-  await eventually("the counts", async () => {
-    assert.match((await row.getByRole("cell").allInnerTexts()).join(), /^mails,1,3,1,1,1,1,\d/);
-  });
-  await assertAccessible(page);
-  await row.getByRole("cell").nth(5).getByRole("link").click();
-  const letter = table(page).getByRole("row", { name: "no such mailbox" });
-  assert.match(await letter.innerText(), /^dead\s+1\s+20[^a-z]+\s1\s+no such mailbox/);
-  await row.waitFor();
-  await assertAccessible(page);
-});
+browserTest(
+  "data: the Overview leads to the jobs of a queue, which are replayed and canceled",
+  async (page) => {
+    await using db = await connect(dev.addresses);
+    const queue = await fillQueue(db, "mails");
+    await page.goto(base);
+    const counts = page
+      .getByRole("table", { name: "Jobs by state" })
+      .getByRole("row", { name: "mails" })
+      .getByRole("cell");
+    const untilCounts = (expected: RegExp): Promise<void> =>
+      eventually("the counts", async () => {
+        assert.match((await counts.allInnerTexts()).join(), expected);
+      });
+    await untilCounts(/^mails,1,3,1,1,0,1,1,\d/);
+    await assertAccessible(page);
+    await counts.nth(6).getByRole("link").click();
+    const jobs = page.getByRole("table", { name: "Jobs", exact: true });
+    const letter = jobs.getByRole("row", { name: "no such mailbox" });
+    assert.match(
+      await letter.innerText(),
+      /^\["dead",1]\s+20[^a-z]+\s1\s+no such mailbox.*"dead"/s,
+    );
+    await assertAccessible(page);
+    const none = page.getByText("No jobs are in this state");
+    await click(page, 'Replay ["dead",1]');
+    await none.waitFor();
+    assert.notEqual((await queue.get(["dead", 1]))!.state, "dead");
+
+    await page.getByLabel("State", { exact: true }).selectOption("running");
+    await click(page, 'Cancel ["running",1]');
+    await assertAccessible(page);
+    await click(page, "Remove job");
+    await none.waitFor();
+    await untilCounts(/^mails,1,\d,\d,0,1,0,1,/);
+    await counts.nth(5).getByRole("link").click();
+    await jobs.getByRole("row", { name: '["running",1]' }).waitFor();
+    assert.equal(await jobs.getByRole("button").count(), 0);
+
+    await page.getByLabel("State", { exact: true }).selectOption("delayed");
+    await click(page, 'Cancel ["delayed",1]');
+    await queue.cancel(["delayed", 1]);
+    await click(page, "Remove job");
+    await page.getByRole("alert").getByText("no job in the state delayed").waitFor();
+
+    await page.getByLabel("State", { exact: true }).selectOption("scheduled");
+    await jobs.getByRole("row", { name: "0 0 1 1 * (UTC)" }).waitFor();
+    assert.equal(await jobs.getByRole("button").count(), 0);
+  },
+  { expectedFailures: /^404 .*\/jobs\/.*state=delayed/ },
+);

@@ -5,9 +5,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Ajv2020 } from "ajv/dist/2020.js";
+import { connect } from "gramme";
+import { JOB_STATES } from "#src/client/api/queues/queue-stats.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import { eventually } from "../../support/eventually.ts";
+import { FILLED_COUNTS, fillQueue } from "../../support/filled-queue.ts";
+import { storeJobs } from "../../support/job-records.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
 interface Described {
@@ -191,12 +195,26 @@ async function callIndexRoutes(api: CheckedClient): Promise<void> {
   });
   assert.equal((await api.call("GET /v1/indexes/indexed/byN/range?prefix=[1]")).length, 2);
   await api.call("GET /v1/indexes/indexed/byN/count");
+}
+
+async function callQueueRoutes(api: CheckedClient, addresses: Dev["addresses"]): Promise<void> {
   await api.call("PATCH /v1/buckets/mails/settings", { body: { indexes: QUEUE_INDEXES } });
   await api.call("POST /v1/queues/mails/jobs/a?priority=1", { body: "1" });
   await api.call("POST /v1/queues/none/jobs/a", { body: "1", status: 404 });
   await eventually("the queue has been read", async () => {
     assert.match(JSON.stringify(await api.call("GET /v1/queues")), /"oldestDue"/);
   });
+  await using db = await connect(addresses);
+  await fillQueue(db, "filled");
+  await storeJobs(db, "filled", [["canceled", { state: "stopping", at: Date.now(), claim: "c" }]]);
+  for (const state of JOB_STATES) {
+    const [listing] = await api.call(`GET /v1/queues/filled/jobs?state=${state}`);
+    assert.equal((listing!["jobs"] as unknown[]).length, FILLED_COUNTS[state] || 1, state);
+  }
+  await api.call('POST /v1/queues/filled/jobs/["dead",1]/replay?tuple=true');
+  await api.call("POST /v1/queues/mails/jobs/a/replay", { status: 404 });
+  await api.call("DELETE /v1/queues/mails/jobs/a?state=running", { status: 404 });
+  await api.call("DELETE /v1/queues/mails/jobs/a");
 }
 
 async function callRedisRoutes(api: CheckedClient): Promise<void> {
@@ -272,6 +290,7 @@ test("openapi: the requests and responses of every operation match the document"
   await callValueRoutes(api);
   await callListingRoutes(api);
   await callIndexRoutes(api);
+  await callQueueRoutes(api, dev.addresses);
   await callRedisRoutes(api);
   await callFeedRoutes(api, base);
   await callNodeRoutes(api);

@@ -8,6 +8,7 @@ import { bytes, connect, GrammeError } from "gramme";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { BucketSettingsChange } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
+import type { JobsDocument } from "#src/gateway/http/key-documents.ts";
 import { gramme, grammeJson, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FILLED_COUNTS, fillQueue } from "../../support/filled-queue.ts";
@@ -22,9 +23,10 @@ async function createToken(name: string, ...grants: readonly string[]): Promise<
 }
 
 const root = await createToken("root", "admin", "read *", "write *");
-const names = ["mails", "posted", "sharded", "full", "other-index", "settings"];
+const names = ["mails", "posted", "orders-sent", "sharded", "full", "other-index", "settings"];
 const worker = await createToken("worker", ...names.map((name) => `queue ${name}`));
 const monitor = await createToken("monitor", "monitor");
+const viewer = await createToken("viewer", "read orders-sent/*");
 const writer = await createToken("writer", "read new/*", "write new/*");
 const prefixed = await createToken(
   "prefixed",
@@ -105,6 +107,25 @@ test("queue grant: it enqueues over HTTP, but only in an existing queue", async 
     ["high", { n: 2 }],
     ["low", { n: 1 }],
   ]);
+});
+
+test("queue grant: over HTTP, a listing needs read, and a cancel or a replay also write", async () => {
+  await fillQueue(all, "orders-sent", "main");
+  const keys = Array.from({ length: 101 }, (_, index) => `${index}`);
+  await all.transaction((tx) => {
+    const queue = tx.in(all.queue("orders-sent"));
+    for (const key of keys) queue.enqueue(key, "x".repeat(2_000), { delayMs: 3_600_000 });
+  });
+  const statusOf = async (token: string, line: string): Promise<number> =>
+    (await send(token, line.replace(" ", " orders-sent/jobs"))).status;
+  const changes = ['POST /["dead",1]/replay?tuple=true', "DELETE /0"];
+  for (const token of [monitor, writer]) assert.equal(await statusOf(token, "GET "), 403);
+  for (const line of changes) assert.equal(await statusOf(viewer, line), 403);
+  const listing = await send(viewer, "GET orders-sent/jobs?state=delayed");
+  const { jobs, hasMore } = (await listing.json()) as JobsDocument;
+  assert.deepEqual([jobs.length, hasMore], [100, true]);
+  assert.deepEqual(jobs.at(-1)!.value, { text: `"${"x".repeat(1_023)}`, bytes: 2_002 });
+  for (const line of changes) assert.equal(await statusOf(worker, line), 204);
 });
 
 test("prefix grant: an empty listing causes no refusal, and is checked if it may be", async () => {
