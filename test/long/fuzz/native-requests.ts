@@ -41,6 +41,7 @@ import { encodeRouting } from "#src/core/wire/routing-codec.ts";
 import { MERGE_SKETCH } from "#src/core/commands/bits.ts";
 import type { Command, CommandCall, RedisCommand } from "#src/core/commands/command.ts";
 import { SET_TTL } from "#src/core/commands/keys.ts";
+import { JOB_COMMANDS } from "#src/core/commands/jobs.ts";
 import { CLAIM } from "#src/core/commands/list-claims.ts";
 import { IMPORT_COUNTER } from "#src/core/commands/numbers.ts";
 import { READ_RANGE, READ_RANK, READ_ROWS, RESTORE } from "#src/core/commands/parts.ts";
@@ -140,6 +141,29 @@ function historyFor(values: FieldValues): Uint8Array {
   return valueFor(values).subarray(0, 64);
 }
 
+/** Returns a field of a job, with a value that may have any type. */
+function jobFieldsFor(values: FieldValues): Uint8Array {
+  if (values.isWrong()) return valueFor(values);
+  const name = values.pick([
+    "state",
+    "at",
+    "claim",
+    "isStarted",
+    "merges",
+    "priority",
+    "successor",
+  ]);
+  const value = values.pick<unknown>([
+    "running",
+    "ready",
+    true,
+    null,
+    { valueOf: 1 },
+    values.number(),
+  ]);
+  return bytesOf(JSON.stringify({ [name]: value }));
+}
+
 const LARGE_LENGTHS = [1_000, 30_000, 30_000, 1_000_000];
 
 /** Draws each field that the input of an internal command can have. */
@@ -171,12 +195,26 @@ const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown>
   minId: (values) => BigInt(values.unsigned()) << 64n,
   group: (values) => bytesOf(values.text("g")),
   consumer: (values) => values.text("c"),
-  id: (values) => bytesOf(values.text(values.pick([">", "0"]))),
+  id: (values, command) =>
+    JOB_COMMANDS.includes(command) ? "job" : bytesOf(values.text(values.pick([">", "0"]))),
+  entryId: optionally(() => "entry"),
+  tenant: optionally((values) => values.unsigned()),
+  delayMs: (values) => timeFor(values, 2 ** 30),
+  at: optionally((values) => timeFor(values, 2 ** 42)),
+  expected: (values) => (values.flag() ? bytesOf("{}") : jobFieldsFor(values)),
+  change: jobFieldsFor,
 };
-for (const name of ["cursor", "count", "offset", "claimMs", "maxLength"]) {
+for (const name of ["cursor", "count", "offset", "claimMs", "maxLength", "priority"]) {
   FIELDS[name] = (values) => values.unsigned();
 }
-for (const name of ["onlyExpires", "isDelivered", "isNoAck", "isCounter", "ifAbsent"]) {
+for (const name of [
+  "onlyExpires",
+  "isDelivered",
+  "isNoAck",
+  "isCounter",
+  "ifAbsent",
+  "isRequired",
+]) {
   FIELDS[name] = (values) => values.flag();
 }
 
