@@ -49,7 +49,7 @@ const DAY_MS = 86_400_000;
 
 /**
  * With `profileDir`, one more round of each kind runs under the profiler and is not counted.
- * `baseline` is another built checkout, whose client and nodes are measured in the same rounds.
+ * `baseline` is another built checkout, whose client and nodes run in the same rounds.
  */
 export async function benchJobs(
   rounds: number,

@@ -3,10 +3,15 @@
  * only if its tenant's list has an entry for it, and a worker removes each entry that has no job. A
  * list is therefore restored after all jobs, keeps the entries of newer jobs, and gets a trigger.
  */
-import { internalKey, triggerItem } from "../../client/api/queues/job-writes.ts";
-import { isInternalKey } from "../../core/commands/job-record.ts";
+import { internalKey, orderEntryOf, triggerItem } from "../../client/api/queues/job-writes.ts";
+import { decodeRecord, isInternalKey } from "../../core/commands/job-record.ts";
 import { callOf } from "../../core/commands/command.ts";
-import { LPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
+import {
+  LPUSH_SIGNATURE,
+  READ_PARTS_SIGNATURE,
+  READ_RANGE_SIGNATURE,
+} from "../../core/commands/signatures.ts";
+import { TENANT_LIMIT_MAX } from "../../core/model/buckets/catalogue.ts";
 import { isQueue } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import type { KeyClient } from "./key-client.ts";
@@ -15,6 +20,7 @@ import type { KeyRestoreResult } from "./restore-tally.ts";
 import type { SavedKey, Snapshot } from "./snapshot.ts";
 
 const PAGE_ENTRIES = 512;
+const READ_JOB = callOf(READ_PARTS_SIGNATURE, { dataType: "text", names: [""] });
 
 export class JobOrderRestore {
   readonly #client: KeyClient;
@@ -42,10 +48,25 @@ export class JobOrderRestore {
       : [];
     for (let at = 0; at < parts.length; at += PAGE_ENTRIES) {
       const entries = parts.slice(at, at + PAGE_ENTRIES).map(([, entry]) => entry);
-      await client.run(saved.key, callOf(LPUSH_SIGNATURE, entries));
+      // A job that has started must stay among the first, or more jobs than the limit would run.
+      const started = await this.#startedEntries(saved.key);
+      await client.run(saved.key, callOf(LPUSH_SIGNATURE, [...entries, ...started.toReversed()]));
     }
     const trigger = triggerItem(saved.key);
     if (trigger.operation === "mutate") await client.run(trigger.key, trigger.body);
     return prepends ? "replaced" : result;
+  }
+
+  async #startedEntries(list: Key): Promise<Uint8Array[]> {
+    const range = { by: "rank", start: 0, stop: 2 * TENANT_LIMIT_MAX } as const;
+    const query = callOf(READ_RANGE_SIGNATURE, { dataType: "list", range });
+    const started = new Map<string, Uint8Array>();
+    for (const [, entry] of (await this.#client.run(list, query)).parts) {
+      const { key, entryId } = orderEntryOf(list, entry);
+      const [part] = (await this.#client.run(key, READ_JOB)).parts;
+      const job = part && decodeRecord(part[1]);
+      if (job?.isStarted === true && job.entryId === entryId) started.set(entryId, entry);
+    }
+    return [...started.values()];
   }
 }

@@ -42,6 +42,10 @@ export interface JobRecord extends Payload {
   readonly id?: string | undefined;
   /** The number of later enqueues that were merged into the job. */
   readonly merges?: number | undefined;
+  /** The ID of the last of them. The application sees it, because an ID must have one value. */
+  readonly mergedId?: string | undefined;
+  /** Whether the job has failed for good, and only `onFinalFailure` has yet to commit. */
+  readonly isFinal?: true | undefined;
   /** Whether the job has ever been claimed. Its value no longer changes then. */
   readonly isStarted?: true | undefined;
   /** The job that takes this key once this one has ended. */
@@ -98,6 +102,10 @@ export function payloadOf(encoded: Uint8Array): Payload {
   // The codec must get its own bytes back, so JSON with other spacing or numbers is not kept so.
   if (value !== undefined && JSON.stringify(value) === text) return { value };
   return { base64: btoa(bytesToBinary(encoded)) };
+}
+
+export function idOf({ id = "", mergedId = id }: JobRecord): string {
+  return mergedId;
 }
 
 export function bytesOfPayload({ value = null, base64 }: Payload): Uint8Array {

@@ -33,6 +33,7 @@ import {
 
 /** The fields that a worker adds, including the message of an error, fit into this. */
 const GROWTH_BYTES = 4_096;
+const FIELDS_BYTES_MAX = 2 * GROWTH_BYTES;
 /** This is half of what a transaction may write in each of its slots but one. */
 const LARGE_BYTES = 512 * 1024;
 
@@ -110,7 +111,7 @@ function recordOf(input: NewJob, wallMs: number): JobRecord {
 
 /**
  * Rule Q2: The merged job has the later value, and the time and the place in the list of the job
- * that is due first. It keeps its ID, so that a worker which has read it can still claim it.
+ * that is due first. It keeps its `id`, so that a worker which has read it can still claim it.
  */
 function merged(earlier: JobRecord | undefined, later: JobRecord): JobRecord {
   if (!earlier) return later;
@@ -118,7 +119,8 @@ function merged(earlier: JobRecord | undefined, later: JobRecord): JobRecord {
   const { state, at, entryId, isDelayed } = isLaterFirst ? later : earlier;
   const priority = Math.max(earlier.priority ?? 0, later.priority ?? 0) || undefined;
   const merges = (earlier.merges ?? 0) + 1;
-  return inState({ ...later, id: earlier.id, entryId, isDelayed, priority, merges }, state, at);
+  const ids = { id: earlier.id, mergedId: later.id };
+  return inState({ ...later, ...ids, entryId, isDelayed, priority, merges }, state, at);
 }
 
 function waitsForTime({ state, isDelayed }: JobRecord): boolean {
@@ -161,6 +163,9 @@ function matchingJobOf(
 
 /** A field that is null, or any other object, stands for one that is absent. */
 function fieldsOf(json: Uint8Array): Partial<JobRecord> {
+  if (json.length > FIELDS_BYTES_MAX) {
+    throw new CommandFailure(`the fields of a step have at most ${FIELDS_BYTES_MAX} bytes`);
+  }
   const fields = Object.entries(parseJson(utf8Decode(json)) ?? {});
   return Object.fromEntries(
     fields.map(([name, value]) => [name, typeof value === "object" ? undefined : value]),

@@ -45,6 +45,7 @@ import { isInternalKey } from "../commands/job-record.ts";
 import {
   ENQUEUE_SIGNATURE,
   RESTORE_SIGNATURE,
+  SET_TTL_SIGNATURE,
   UPDATE_JOB_SIGNATURE,
 } from "../commands/signatures.ts";
 import { isQueue } from "../model/buckets/index-definition.ts";
@@ -197,10 +198,12 @@ function checkQueueWrite(layout: Layout, write: ClientRequest | AtomicItem): Fai
     return undefined;
   }
   const { key } = write;
-  if (!addsData(write) || !isQueue(layout.catalogue.of(key))) return undefined;
-  const isOfQueue = write.operation === "mutate" && JOB_WRITES.has(write.body.command.name);
+  const name = write.operation === "mutate" ? write.body.command.name : "";
+  // A delete is accepted, because `clear`, `drop` and a restore need it.
+  const mayLoseJob = addsData(write) || name === SET_TTL_SIGNATURE.name;
+  if (!mayLoseJob || !isQueue(layout.catalogue.of(key))) return undefined;
   // Rule Q9: Any other write of a job's key would replace the job.
-  if (isOfQueue || isInternalKey(key)) return undefined;
+  if (JOB_WRITES.has(name) || isInternalKey(key)) return undefined;
   const detail =
     `bucket ${bucketOf(key)} is a queue, so only an enqueue can write its keys; ` +
     "enqueue a job, or give the bucket and the queue different names";

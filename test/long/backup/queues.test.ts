@@ -104,3 +104,34 @@ test("backup: restored ordered jobs come first, and a prefix is enough to restor
     });
   });
 });
+
+test("backup: a restored ordered job does not start beside a running one", async () => {
+  await withDev(["--memory"], 2, async (dev) => {
+    await using db = await connect(dev.addresses);
+    const [tenant] = TENANTS as [string];
+    const hooks = db.queue<number>("hooks", undefined, { ordered: true });
+    const [seen, running, stop] = [
+      [] as unknown[],
+      Promise.withResolvers<void>(),
+      new AbortController(),
+    ];
+    const handler = async ({ value }: { value: number }): Promise<void> => {
+      seen.push(value);
+      if (value === 9) await running.promise.then(() => seen.push("ended"));
+    };
+    const done = hooks.work(handler, { signal: stop.signal });
+    await hooks.enqueue([tenant, 9], 9);
+    await eventually("the first job", async () => assert.deepEqual(seen, [9]));
+    await dev.json(["restore", dir, "--bucket", "hooks", "--prefix", JSON.stringify([tenant])]);
+    await eventually("the trigger", async () => {
+      const trigger = await db
+        .bucket<{ state: string }>("hooks")
+        .get([tenant, "~gramme", "trigger"]);
+      assert.notEqual(trigger?.state, "ready");
+    });
+    running.resolve();
+    await eventually("the restored jobs", async () => assert.deepEqual(seen, [9, "ended", ...IDS]));
+    stop.abort();
+    await done;
+  });
+});

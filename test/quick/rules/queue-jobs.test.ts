@@ -68,7 +68,7 @@ async function start(tenantLimit?: number) {
     return all;
   };
   return {
-    ...{ time, db, queue, finish, work, until, started, returns, held },
+    ...{ sim, time, db, queue, finish, work, until, started, returns, held },
     enqueue: (value: string, at?: JobTime, key: UserKey = KEY) =>
       finish(queue.enqueue(key, value, at)),
     /** Lets the workers do what they can, and returns the values of all attempts so far. */
@@ -374,6 +374,7 @@ test("rule Q9: a bucket with the name of a queue cannot replace or swallow a job
     () => bucket.put(KEY, "record"),
     () => bucket.put("free", "record"),
     () => bucket.counter("free").add(),
+    () => bucket.touch(KEY, 1),
     () => bucket.update(KEY, () => "record"),
     () => db.transaction((tx) => (tx.in(other).put("k", 1), tx.in(bucket).put(KEY, "record"))),
   ];
@@ -384,9 +385,9 @@ test("rule Q9: a bucket with the name of a queue cannot replace or swallow a job
 
 test("rule Q9: a queue cannot have a setting that would lose its jobs", () => {
   const catalogue = new Catalogue([["jobs", { indexes: QUEUE_INDEXES }]]);
-  const changes = [{ ttlMs: 1 }, { policy: "lru" }, { database: 1 }, { kind: "dynamo" }] as const;
+  const changes = [{ ttlMs: 1 }, { maxKeys: 1 }, { database: 1 }, { kind: "dynamo" }] as const;
   for (const change of changes) {
-    assert.match(JSON.stringify(catalogue.with("jobs", change)), /would lose jobs/);
+    assert.match(JSON.stringify(catalogue.with("jobs", change)), /would lose or stop jobs/);
     assert.ok(catalogue.with("other", change) instanceof Catalogue);
   }
   assert.match(JSON.stringify(catalogue.with("other", { tenantLimit: 1 })), /only a queue/);
@@ -524,4 +525,51 @@ test("a large job refuses a large successor, and accepts a small one", async () 
   await values();
   await assert.rejects(enqueue(large), { code: "VALUE_TOO_LARGE" });
   await enqueue("small");
+});
+
+test("rule Q2: a value that is merged into a replayed job does not run under the old ID", async () => {
+  const { queue, finish, enqueue, work, values, started } = await start();
+  const stop = new AbortController();
+  work(() => (stop.abort(), assert.fail()), { retries: 0, signal: stop.signal });
+  await enqueue("dies");
+  await values();
+  await finish(queue.replay(KEY));
+  await enqueue("later");
+  work();
+  assert.deepEqual(await values(), ["dies", "later"]);
+  assert.notEqual(started[0]!.id, started[1]!.id);
+});
+
+test("rule Q11: a permanent failure does not run again if onFinalFailure throws", async () => {
+  const { enqueue, work, values, list } = await start();
+  let calls = 0;
+  const refuse = (): never => {
+    throw new JobError("refused", { permanent: true });
+  };
+  work(refuse, { leaseMs: 1_000, onFinalFailure: () => assert.ok(calls++ > 0) });
+  await enqueue("job");
+  assert.deepEqual(await values(4_000), ["job"]);
+  const letters = (await list("dead")).map(({ error, failures }) => [error, failures]);
+  assert.deepEqual(letters, [["refused", 1]]);
+});
+
+test("rule Q11: a job that has run waits for a worker that can decode it for its refund", async () => {
+  const { enqueue, work, values, list } = await start();
+  const stop = new AbortController();
+  work(() => (stop.abort(), assert.fail()), { signal: stop.signal });
+  await enqueue("new");
+  await values();
+  work(undefined, { undecodableMs: 0, onFinalFailure: () => {} }, OLD_CODEC);
+  await values(3_000);
+  assert.deepEqual([(await list("ready")).length, await list("dead")], [1, []]);
+});
+
+test("the delayed jobs of an ordered queue give up their places under a higher limit", async () => {
+  const { sim, enqueue, work, values, list } = await start(1);
+  for (const at of [1, 2]) await enqueue("later", { delayMs: HOUR_MS }, ["a", at]);
+  sim.changeBucket("jobs", { tenantLimit: 2 }, "n1");
+  await values(2_000);
+  work();
+  await enqueue("now", {}, ["a", 3]);
+  assert.deepEqual([await values(), (await list("delayed")).length], [["now"], 2]);
 });

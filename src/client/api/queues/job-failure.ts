@@ -1,5 +1,10 @@
 /** Records a failed attempt: the job is delayed for its retry, or becomes a dead letter. */
-import { bytesOfPayload, inState, type JobRecord } from "../../../core/commands/job-record.ts";
+import {
+  bytesOfPayload,
+  idOf,
+  inState,
+  type JobRecord,
+} from "../../../core/commands/job-record.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { decodeWith } from "../../request/codec.ts";
 import { toUserKey } from "../../request/user-key.ts";
@@ -44,9 +49,12 @@ export async function recordFailure(
   const { key, record, expected } = job;
   const { delayMs, permanent = false } = error instanceof JobError ? error : {};
   const failures = (record.failures ?? 0) + 1;
-  const fields = { failures, expiries: record.expiries, error: messageOf(error) };
+  // A job that has already failed for good keeps the count and the error of that failure.
+  const fields = record.isFinal
+    ? {}
+    : { failures, expiries: record.expiries, error: messageOf(error) };
   const failed = { ...job, record: { ...record, ...fields } };
-  if (permanent || failures > settings.retries) {
+  if (permanent || record.isFinal || failures > settings.retries) {
     if (onFinalFailure === undefined) return makeDeadLetter(context, failed, error);
     // Rule Q11: A worker that cannot decode the value leaves the final failure to one that can.
     const decoded = decode(jobs, key, record);
@@ -78,7 +86,8 @@ export async function makeDeadLetter(
 
 /** Rule Q10: The dead letter has its own key, so that it holds up no later job. */
 function deadLetterStep({ jobs, settings }: JobContext, job: FailedJob): JobStep {
-  const { id, value, base64, priority, failures, error } = job.record;
+  const { value, base64, priority, failures, error } = job.record;
+  const id = idOf(job.record);
   const letter = inState({ id, value, base64, priority, failures, error }, "dead", jobs.nowMs);
   const end = jobs.endOf(job.key, job.record, job.expected);
   const put = putItem(deadKeyOf(job.key), letter, settings.deadLetterTtlMs);
@@ -100,7 +109,7 @@ async function failFinally(
       (attempt) => attempt,
       (attempt) => {
         attempt.append(async () => stepItems(deadLetterStep(context, job), true));
-        const failed = { key: toUserKey(key), value, id: record.id!, error };
+        const failed = { key: toUserKey(key), value, id: idOf(record), error };
         return onFinalFailure!(new Transaction(attempt, jobs.access), failed);
       },
       undefined,
@@ -109,9 +118,9 @@ async function failFinally(
     if (hasJobChanged(thrown)) return false;
     if (isOutage(thrown)) throw thrown;
     // The job stays as if its worker had died, so it fails again when this lease expires.
-    if (!(await jobs.step({ key, expected, change: { at: jobs.nowMs + settings.leaseMs } }))) {
-      return false;
-    }
+    const at = jobs.nowMs + settings.leaseMs;
+    const change = { at, isFinal: true, failures: record.failures, error: record.error } as const;
+    if (!(await jobs.step({ key, expected, change }))) return false;
     context.report("final-failure", thrown, key);
     return true;
   }

@@ -59,6 +59,11 @@ export async function advanceOrder(
       if (at === 0 && (await start(job))) return;
       await jobs.step({ key: job.key, expected: asRead(job.record), change: { state: "ready" } });
     });
+  // These are left from when the queue was ordered. Now they must hold no place.
+  for (const { key: own, record } of jobs.tenantLimit === 1 ? [] : early) {
+    const change = { state: "delayed", entryId: undefined, isDelayed: undefined } as const;
+    steps.push(jobs.step({ ...jobs.endOf(own, record, asRead(record)), change }));
+  }
   const mayHaveMoreHeads = !isWholeList && heads.length < limitOf(jobs);
   // Rule Q8: The write of the trigger fails if a job has been added or has ended since it was read.
   if (heads.length > 0 && !mayHaveMoreHeads) {

@@ -87,7 +87,12 @@ const READING = { ageMsMax: 60_000, errorMsMax: 100 };
  * These say nothing about a job, although a client does not retry them by itself. `TIMED_OUT` is
  * not among them, because a handler can cause it on a healthy cluster, in every attempt.
  */
-const OUTAGE_CODES: readonly ErrorCode[] = ["DISK_FULL", "OUT_OF_MEMORY", "INDEX_NOT_READY"];
+const OUTAGE_CODES: readonly ErrorCode[] = [
+  "DISK_FULL",
+  "OUT_OF_MEMORY",
+  "BUCKET_FULL",
+  "INDEX_NOT_READY",
+];
 
 export class JobStore {
   readonly access: BucketAccess<unknown>;

@@ -3,6 +3,7 @@ import { callOf } from "../../../core/commands/command.ts";
 import {
   bytesOfPayload,
   decodeRecord,
+  idOf,
   inState,
   type JobRecord,
   payloadOf,
@@ -148,8 +149,8 @@ export class QueueClient {
       if (letter === undefined) return [];
       // Rule Q10: The merged job must keep the value that was enqueued last.
       const later = job?.isStarted ? job.successor : job;
-      const { id = "", priority = 0 } = letter;
-      const added = { id, value: bytesOfPayload(later ?? letter), priority, ...AT_ONCE };
+      const [id, value] = [idOf(later ?? letter), bytesOfPayload(later ?? letter)];
+      const added = { id, value, priority: letter.priority ?? 0, ...AT_ONCE };
       return [deleteItem(deadKeyOf(key)), ...this.#jobs.enqueueItems(key, added)];
     });
   }
@@ -198,7 +199,7 @@ export class QueueClient {
     return internalKey(jobKeyOf(this.#access.name, [name]), "schedule");
   }
 
-  /** Stores the writes that follow from the records of the keys. Returns false if there are none. */
+  /** Stores the writes that follow from these records. Returns false if there are none. */
   async #change(
     keys: readonly Key[],
     itemsOf: (...records: (JobRecord | undefined)[]) => readonly AtomicItem[],
@@ -218,11 +219,14 @@ export class QueueClient {
   }
 
   #infoOf({ key, record }: Pick<StoredJob, "key" | "record">): JobInfo<unknown> {
-    const { id = "", state, at, failures = 0, error, cron, timeZone } = record;
+    const { state, at, failures = 0, error, cron, timeZone } = record;
     const shown = shownKeyOf(key);
-    return withValue({ key: shown, id, state, at, failures, error, cron, timeZone }, () => {
-      return { value: decodeWith(this.#access.codec, bytesOfPayload(record), key) };
-    });
+    return withValue(
+      { key: shown, id: idOf(record), state, at, failures, error, cron, timeZone },
+      () => {
+        return { value: decodeWith(this.#access.codec, bytesOfPayload(record), key) };
+      },
+    );
   }
 }
 

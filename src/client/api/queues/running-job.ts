@@ -3,10 +3,10 @@
  *
  * Rule Q3: Every write of the attempt depends on the claim. Once another worker has taken the job,
  * or it was canceled, none of them takes effect. The lease decides only when another worker may
- * take the job, so the writes of `complete` act once even if clocks are wrong or the process pauses.
+ * take the job, so the writes of `complete` act once even with wrong clocks or a paused process.
  */
 import { assert } from "../../../core/base/assert.ts";
-import type { JobRecord } from "../../../core/commands/job-record.ts";
+import { idOf, type JobRecord } from "../../../core/commands/job-record.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
@@ -97,7 +97,7 @@ export class RunningJob {
     const job: Job<unknown> = {
       key: toUserKey(this.key),
       value,
-      id: this.#record.id!,
+      id: idOf(this.#record),
       attempt: (this.#record.failures ?? 0) + 1,
       get signal() {
         return signal();

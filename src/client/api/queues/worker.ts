@@ -422,7 +422,10 @@ export class Worker implements JobContext {
     const { merges, rejectedAt } = record;
     const expected = { ...asRead(record), merges, rejectedAt };
     const { undecodableMs } = this.settings;
-    const leftMs = undecodableMs - (rejectedAt === undefined ? 0 : jobs.reachedMs - rejectedAt);
+    const waitedMs = rejectedAt === undefined ? 0 : jobs.reachedMs - rejectedAt;
+    // Rule Q11: A job that has run may need its `onFinalFailure`, which needs the value.
+    const needsValue = record.isStarted === true && this.onFinalFailure !== undefined;
+    const leftMs = needsValue ? Infinity : undecodableMs - waitedMs;
     // The codec of a consumer's queue has jobs that no worker can decode.
     const { cause } = thrown as Error;
     const isPermanent = cause instanceof JobError && cause.permanent;
@@ -516,8 +519,9 @@ export class Worker implements JobContext {
     const { record } = job;
     if (state === "scheduled") return this.#enqueueOccurrence(job);
     // A trigger has no ID, and each of its writes replaces it.
-    if (isInternalKey(key))
+    if (isInternalKey(key)) {
       return jobs.write(job, [putItem(key, inState(record, "ready", record.at))]);
+    }
     // Rule Q5: The condition has the time, so a lease that has been renewed does not expire.
     const expected = asRead(record);
     if (state === "delayed") return jobs.step({ key, expected, change: { state: "ready" } });

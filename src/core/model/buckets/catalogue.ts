@@ -623,20 +623,20 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   return undefined;
 }
 
-/** Rule Q9: These settings would remove jobs, or let writes replace them. */
+/** Rule Q9: These settings would remove jobs, refuse their claims, or let writes replace them. */
 function checkQueue(bucket: string, settings: BucketSettings): string | undefined {
-  const { ttlMs, policy, database, tenantLimit } = settings;
+  const { ttlMs, database, tenantLimit } = settings;
   if (!isQueue(settings)) {
     return tenantLimit === undefined ? undefined : "only a queue can have a tenantLimit";
   }
   const conflict =
     (ttlMs !== undefined && "a ttlMs") ||
-    (policy === "lru" && "the policy lru") ||
+    (hasSizeLimit(settings) && "a size limit") ||
     (database !== undefined && "a Redis database") ||
     (!rulesFor(bucket, settings).isLinearizable && "the kind dynamo");
   if (!conflict) return checkCount("tenantLimit", tenantLimit, TENANT_LIMIT_MAX);
   return (
-    `bucket ${bucket} cannot both be a queue and have ${conflict}, which would lose jobs: ` +
+    `bucket ${bucket} cannot both be a queue and have ${conflict}, which would lose or stop jobs: ` +
     "give the queue and the bucket different names"
   );
 }
