@@ -19,7 +19,7 @@ import type { ClientClock } from "./clock.ts";
 export type OutcomeCallback = (outcome: CallOutcome) => void;
 
 export interface RequestBackend {
-  /** Set by a backend that runs in virtual time. */
+  /** Set by a backend whose time a simulation or a test can move. */
   readonly clock?: ClientClock;
   /** Set by a backend whose options limit the calls of its store. */
   readonly callLimits?: CallLimits;
@@ -27,6 +27,8 @@ export interface RequestBackend {
   readonly takesRuns?: boolean;
   /** Returns the cluster's wall time, as far as it is known. The default is `Date.now`. */
   wallMs?(): number | undefined;
+  /** Set if `wallMs` is no estimate, because it reads the clock of the only node. */
+  readonly isWallTimeExact?: boolean;
   /** Returns the latest known layout. A Kademlia client has none. */
   layout?(): Layout | undefined;
   /** What a backend without a layout has learned about the buckets that it uses. */

@@ -100,8 +100,7 @@ export const JOB_COMMANDS: readonly Command[] = [ENQUEUE, UPDATE_JOB, END_JOB, C
 
 function recordOf(input: NewJob, wallMs: number): JobRecord {
   const { id, tenant, entryId, priority, delayMs, at = 0 } = input;
-  // The wall time is rounded down, and a job must not start early.
-  const dueAt = Math.max(at, delayMs > 0 ? wallMs + 1 + delayMs : wallMs);
+  const dueAt = Math.max(at, wallMs + delayMs);
   if (!Number.isFinite(dueAt)) throw new CommandFailure("the time of a job must be finite");
   const isDelayed = dueAt > wallMs;
   const record = { id, tenant, priority: priority || undefined, ...payloadOf(input.value) };

@@ -179,13 +179,16 @@ export class JobStore {
 
   /** A time that the cluster has reached. It needs an earlier response from the index. */
   get reachedMs(): number {
+    if (this.#isWallTimeExact) return this.nowMs;
     const { wallMs, receivedAt } = this.#reading!;
     return wallMs + Math.floor(this.clock.now() - receivedAt);
   }
 
   /** A time that the cluster has not passed. Without a reading, it is the client's wall time. */
   get nowMs(): number {
-    if (this.#reading === undefined) return wallMsOf(this.access.scope.backend);
+    if (this.#reading === undefined || this.#isWallTimeExact) {
+      return wallMsOf(this.access.scope.backend);
+    }
     const { wallMs, sentAt } = this.#reading;
     return wallMs + 1 + Math.ceil(this.clock.now() - sentAt);
   }
@@ -212,6 +215,11 @@ export class JobStore {
     if (await retries.wait()) return this.readTime(retries);
     const problem = "no node has reported the cluster's time, from which a delay counts";
     throw new GrammeError("UNAVAILABLE", problem, { retryable: true });
+  }
+
+  /** An estimate adds real time, in which the fake clock of a test stands still. */
+  get #isWallTimeExact(): boolean {
+    return this.access.scope.backend.isWallTimeExact === true;
   }
 
   get #skewMs(): number {
