@@ -30,6 +30,7 @@ import { builtinModules } from "node:module";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { type Plugin, rolldown } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
+import * as realTimers from "#src/net/real-timers.ts";
 import { settingsJsonSchema } from "#src/server/config/json-schema.ts";
 import { pruneDeclarations } from "./declarations.ts";
 import { withSettingInterfaces } from "./setting-interfaces.ts";
@@ -178,6 +179,12 @@ const bundle = await rolldown({
   // These packages are optional or loaded on demand.
   external: [...Object.keys(manifest.peerDependencies), "yaml", /^@(bufbuild|connectrpc)\//],
   treeshake: { moduleSideEffects: "no-external" },
+  // The fake timers of an application's tests must not stop a store.
+  transform: {
+    inject: Object.fromEntries(
+      Object.keys(realTimers).map((name) => [name, [resolve("dist/net/real-timers.js"), name]]),
+    ),
+  },
   logLevel: "warn",
   checks: { pluginTimings: false },
   // By default, a comment with its path precedes each module.

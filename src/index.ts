@@ -13,6 +13,8 @@
  * await db.put("greeting", "hello");
  * ```
  */
+// The first import of this module fixes its exports, so it must precede a test's fake timers.
+import { scheduler } from "node:timers/promises";
 import type { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
@@ -86,9 +88,16 @@ export async function open(options: OpenOptions): Promise<Store> {
     return connect(cluster, remote);
   }
   // Loading all modules in one turn of the event loop would block the application for too long.
-  await new Promise(setImmediate);
+  let hasRealTimers = false;
+  setImmediate(() => (hasRealTimers = true));
+  await scheduler.yield();
   await import("./core/node/node.ts");
-  await new Promise(setImmediate);
+  await scheduler.yield();
+  // No test framework replaces `scheduler.yield`. On fake timers, the node would never respond.
+  if (!hasRealTimers) {
+    const remedy = "Import gramme before the test enables them";
+    throw new GrammeError("OPEN_FAILED", "gramme was imported under fake timers", { remedy });
+  }
   const { openEmbedded } = await import("./embedded/open.ts");
   return openEmbedded(options);
 }

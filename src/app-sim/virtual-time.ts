@@ -7,11 +7,9 @@
  */
 import type { ClientClock } from "../client/request/clock.ts";
 import type { Random } from "../core/base/random.ts";
+import { setImmediate } from "../net/real-timers.ts";
 import type { Simulation } from "../sim/cluster/simulation.ts";
 import { EPOCH_WALL_MS } from "../sim/cluster/wall-clock.ts";
-
-/** Captured at load, because the fake timers of a test framework replace the global function. */
-const realSetImmediate = globalThis.setImmediate;
 
 export class VirtualTime implements ClientClock {
   readonly #sim: Simulation;
@@ -64,7 +62,7 @@ export class VirtualTime implements ClientClock {
     const end = this.#sim.now + ms;
     for (;;) {
       // Node.js runs all pending promise reactions before an immediate.
-      await new Promise((resolve) => realSetImmediate(resolve));
+      await new Promise((resolve) => setImmediate(resolve));
       if (isDone()) return;
       const within = end - this.#sim.now;
       if (!this.#sim.runUntil(() => this.#due.length > 0, { within })) return;

@@ -36,6 +36,7 @@ import {
   StartupAbortedError,
 } from "../server/lifecycle/start-node.ts";
 import type { NodeEvent } from "../server/runtime/events.ts";
+import { MemoryBackend } from "./memory-backend.ts";
 import { openShared } from "./shared-store.ts";
 
 /** The option that every store with an embedded node accepts. */
@@ -211,7 +212,8 @@ async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promi
   try {
     const node = await startStandaloneNode({ ...settings, onFatal });
     const rows = new MemberRows(node);
-    return new Store({ backend: node.host, rows, status: async () => [node.status()] });
+    const backend = new MemoryBackend(node.host);
+    return new Store({ backend, rows, status: async () => [node.status()] });
   } catch (error) {
     throw toOpenError(error);
   }

@@ -204,7 +204,8 @@ export function createHost(
     id,
     actor: storage?.identity.actor ?? randomActorId(),
     address: formatAddress(advertise),
-    generation: storage?.identity.generation ?? Date.now(),
+    // The fake clock of a test can be at 0, which is not a valid generation.
+    generation: storage?.identity.generation ?? Math.max(1, Date.now()),
     ...coreSettingsOf(settings),
     rebalance: DEFAULT_LAYOUT_CONFIG,
     layout: layout ?? initialLayout({ ...settings, members }),
