@@ -6,6 +6,7 @@ import { ConnectError } from "../client/remote/connect-error.ts";
 import { clientSocketEnv } from "../client/remote/remote-client.ts";
 import {
   checkRemoteOptions,
+  checkToken,
   DEFAULT_REMOTE_OPTIONS,
   type RemoteOptions,
 } from "../client/remote/remote-options.ts";
@@ -22,7 +23,9 @@ import { BucketChecks } from "./bucket-checks.ts";
 import { CLOSEST_NODES, RoutedClient } from "./routed-client.ts";
 
 /** Options for {@link connectKademlia}. They mean the same as those of `connect`. */
-export type KademliaOptions = Partial<Omit<RemoteOptions, "region">>;
+export type KademliaOptions = Partial<Omit<RemoteOptions, "region" | "token">> & {
+  readonly token?: string | undefined;
+};
 
 /** The result of {@link KademliaStore.lookup}. */
 export interface KeyLookup {
@@ -55,6 +58,7 @@ export class KademliaStore extends Buckets {
     checkAddresses(seeds);
     checkRemoteOptions(options);
     if ("region" in options) throw invalidOption("region", "omitted in a lookup", options.region);
+    if (options.token !== undefined) checkToken(options.token);
     for (const address of seeds) {
       const parsed = parseAddress(address);
       if (!("problem" in parsed)) continue;

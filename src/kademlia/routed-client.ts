@@ -81,6 +81,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.partitioner = new Partitioner(overlay.partitions);
     this.#overlay = overlay;
     this.#requests = new RequestTable(limits, socketEnv.tick);
+    this.#requests.setToken(socketEnv.auth?.token);
     this.#silence = new SilenceDetector(this.#requests, {
       // This is a copy, because using a connection reorders the map.
       connections: () => [...this.#connections.values()],

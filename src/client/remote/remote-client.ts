@@ -6,6 +6,7 @@
  *     response   ─▶ settle; if the layout was stale, fetch the new one and resend
  *     disconnect ─▶ resend; other writes fail with OUTCOME_UNKNOWN, unless the node shut
  *                   down gracefully and so responded to every write that it had started
+ *     refusal    ─▶ if the token function has another token, reconnect and resend
  *     silence    ─▶ resend to another node; other writes fail with OUTCOME_UNKNOWN a little later
  *
  * Connections are dialed on demand. Until one is ready, requests use any connected node, which
@@ -40,8 +41,10 @@ import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
+import { sleep } from "../request/clock.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { CallResponse } from "./call-table.ts";
+import { readToken } from "./client-token.ts";
 import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
@@ -49,7 +52,12 @@ import { LayoutCache } from "./layout-cache.ts";
 import type { OpenSocket } from "./local-connection.ts";
 import { RelayedConnection } from "./relayed-connection.ts";
 import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
-import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
+import {
+  CLIENT_CLOSED,
+  type PendingRequest,
+  RequestTable,
+  TOKEN_REPLACED,
+} from "./request-table.ts";
 import { SilenceDetector } from "./silence-detector.ts";
 import { withTimeout } from "./with-timeout.ts";
 
@@ -58,6 +66,8 @@ const OVERLOADED_RETRY_MS = 50;
 /** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 const CLOCK_TOLERANCE_MS = 50;
+/** A connection with a replaced token is checked for unanswered requests at this interval. */
+const DRAIN_CHECK_MS = 10;
 
 /** The credentials and the resolver with which a node connects to other members as a client. */
 export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
@@ -83,6 +93,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   #onStart: ((problem: ConnectError | undefined) => void) | undefined = undefined;
   #provisionalTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
+  #renewingToken: Promise<boolean> | undefined = undefined;
   #clockOffsetMs = 0;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
@@ -136,6 +147,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     this.limits = options;
     this.socketEnv = socketEnv;
     this.#requests = new RequestTable(options, socketEnv.tick);
+    this.#requests.setToken(socketEnv.auth?.token);
     this.socketEnv.tick.first = this.#requests;
     this.#pool = new ConnectionPool(seeds, this.#cache, this);
     this.#silence = new SilenceDetector(this.#requests, {
@@ -310,6 +322,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
         connection.onLeaving();
         return this.#dispatch(pending, connection, now);
       }
+      if (code === "FORBIDDEN" && this.#hasTokenFunction) {
+        return void this.#onForbidden(pending, connection, outcome);
+      }
       if (code === "NOT_OWNER") {
         connection.requestLayout();
         if (pending.hasSendsLeft) return this.#wait(pending);
@@ -340,7 +355,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   onLost(connection: Connection, reason: string): void {
     this.#pool.onLost(connection);
     if (this.#onStart !== undefined) return this.#checkStart();
-    if (reason.startsWith(UNAUTHENTICATED)) this.#failIfLockedOut(reason);
+    if (reason.startsWith(UNAUTHENTICATED)) {
+      if (!this.#hasTokenFunction) this.#failIfLockedOut(reason);
+      else void this.#renewToken().then((isNew) => isNew || this.#failIfLockedOut(reason));
+    }
     this.onAddressUnknown();
     const now = performance.now();
     for (const pending of this.#requests.onLost(connection, reason)) {
@@ -409,6 +427,56 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     for (const pending of this.#requests.takeWaiting()) {
       this.#requests.fail(pending, failed("FORBIDDEN", reason));
     }
+  }
+
+  get #hasTokenFunction(): boolean {
+    return typeof this.limits.token === "function";
+  }
+
+  /** A refused request has had no effect, so it can be sent again with another token. */
+  async #onForbidden(pending: PendingRequest, from: Connection, refusal: Outcome): Promise<void> {
+    pending.connection = undefined;
+    const isOutdated = await this.#isTokenOutdated(from);
+    if (this.#requests.get(pending.sentId) !== pending) return;
+    if (isOutdated && pending.hasSendsLeft) this.#dispatch(pending, undefined, performance.now());
+    else this.#requests.complete(pending, refusal);
+  }
+
+  /** A connection stops serving as soon as its token has been replaced. */
+  async #isTokenOutdated(connection: Connection): Promise<boolean> {
+    return this.#hasTokenFunction && (!connection.isServing || this.#renewToken());
+  }
+
+  /** Calls the token function once for concurrent refusals. Returns whether the token is new. */
+  #renewToken(): Promise<boolean> {
+    return (this.#renewingToken ??= readToken(this.limits)
+      .then(
+        (token) => this.#replaceToken(token),
+        (error: Error) => (process.emitWarning(error.message), false),
+      )
+      .finally(() => (this.#renewingToken = undefined)));
+  }
+
+  #replaceToken(token: string | undefined): boolean {
+    const auth = this.socketEnv.auth!;
+    if (token === auth.token) return false;
+    auth.token = token;
+    this.#requests.setToken(token);
+    for (const connection of this.#pool.values()) void this.#drain(connection);
+    return true;
+  }
+
+  /** Closes a connection once the requests that it has carried have their responses. */
+  async #drain(connection: Connection): Promise<void> {
+    connection.onLeaving();
+    const isBusy = (): boolean =>
+      [...this.#requests.values()].some((pending) => pending.connection === connection);
+    while (isBusy()) {
+      await sleep(DRAIN_CHECK_MS);
+      // The node may have closed the connection, which then has the new token.
+      if (!connection.isReady || connection.isServing) return;
+    }
+    connection.destroy(TOKEN_REPLACED);
   }
 
   #connectError(): ConnectError {
@@ -503,6 +571,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     }
     if (connection === undefined) return unavailable(this.#pool.describeFailure(node, late));
     if (isForbidden(response)) {
+      const isOutdated = !response.isRateLimited && (await this.#isTokenOutdated(connection));
+      if (isOutdated) return unavailable(TOKEN_REPLACED);
       throw new GrammeError(response.isRateLimited ? "OVERLOADED" : "FORBIDDEN", response.message);
     }
     if (response !== undefined) return { connection, response };
@@ -513,10 +583,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
 
 /** A client inside a node uses the credentials of that node. */
 export async function clientSocketEnv(
-  { tls, token }: Partial<RemoteOptions>,
+  options: Partial<RemoteOptions>,
   node?: Pick<SocketEnv, "security" | "auth">,
 ): Promise<SocketEnv> {
-  const security = tls ? await clientSecurity(tls) : node?.security;
+  const security = options.tls ? await clientSecurity(options.tls) : node?.security;
+  const token = await readToken({ ...DEFAULT_REMOTE_OPTIONS, ...options });
   const auth = node?.auth ?? { isNode: false, token };
   return { tick: new Tick(), pool: new WriterPool(), security, auth };
 }
@@ -537,6 +608,11 @@ function parseSeed(text: string): Address {
  * Rejects with `INVALID_ARGUMENT` if a file is unusable.
  */
 async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
+  if (globalThis.navigator?.userAgent === "Cloudflare-Workers") {
+    const problem = "workerd cannot check a node's certificate, so it does not support tls";
+    const remedy = "Connect over a private network without tls, or use the HTTP API over HTTPS";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
+  }
   const { Credentials, CredentialsError } = await import("../../net/tls/credentials.ts");
   const { TlsSecurity } = await import("../../net/tls/tls-security.ts");
   try {

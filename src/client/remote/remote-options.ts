@@ -16,8 +16,11 @@ export interface RemoteOptions {
   /**
    * An access token from `gramme tokens create`, for nodes that require one. Calls that its grants
    * do not cover fail with `FORBIDDEN`. Without TLS, it is sent in plain text.
+   *
+   * The client calls a function when it connects, and again whenever a node refuses the token or
+   * a call. If the function returns another token, the client reconnects and repeats the call.
    */
-  readonly token?: string | undefined;
+  readonly token?: string | (() => string | PromiseLike<string>) | undefined;
   /**
    * The region to which requests go while any of its nodes is reachable. The default is the region
    * of the first node that responds. It is ignored if the cluster has no regions.
@@ -94,7 +97,7 @@ export function checkRemoteOptions(options: Partial<RemoteOptions>): void {
   for (const [field, value] of Object.entries(options)) {
     if (field === "clusterId") checkClusterId(value);
     else if (field === "tls") checkTls(value);
-    else if (field === "token") checkToken(value);
+    else if (field === "token") checkTokenOption(value);
     else if (field === "region") checkRegion(value);
     else if (Object.hasOwn(BOUNDS, field)) checkNumber(field as keyof typeof BOUNDS, value);
     else throw unknownSetting(field);
@@ -120,9 +123,13 @@ function checkRegion(value: unknown): void {
   throw new GrammeError("INVALID_ARGUMENT", "region must be a name like eu-west", { remedy });
 }
 
+function checkTokenOption(value: unknown): void {
+  if (value !== undefined && typeof value !== "function") checkToken(value);
+}
+
 /** The error does not repeat the value, which may be a secret. */
-function checkToken(value: unknown): void {
-  if (value === undefined || (typeof value === "string" && tokenName(value) !== undefined)) return;
+export function checkToken(value: unknown): asserts value is string {
+  if (typeof value === "string" && tokenName(value) !== undefined) return;
   throw new GrammeError("INVALID_ARGUMENT", "the token must have the form gramme_NAME_SECRET", {
     remedy: "Use the whole output of gramme tokens create",
   });
@@ -137,7 +144,7 @@ function checkTls(value: unknown): void {
   const isComplete = ca !== undefined && (cert === undefined) === (key === undefined);
   if (value === undefined || (isKnown && isComplete)) return;
   const problem =
-    "tls needs the path of a PEM file in ca, and either both or neither of cert and key";
+    "tls needs the path or content of a PEM file in ca, and either both or neither of cert and key";
   const remedy = 'For example: { ca: "ca.crt", cert: "client-app.crt", key: "client-app.key" }';
   throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

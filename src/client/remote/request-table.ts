@@ -43,6 +43,7 @@ const GRACE_MS = 100;
 const REQUEST_ID_END = 2 ** 30;
 const EXTRA_TIMEOUT_MS_MAX = 3_000;
 export const CLIENT_CLOSED = "the client is closed";
+export const TOKEN_REPLACED = "the client has replaced its token";
 
 /** `Route` is any routing state that the owner of the table stores with a request. */
 export class PendingRequest<Route = undefined> implements DeadlineTarget {
@@ -114,7 +115,10 @@ export class RequestTable<Route = undefined> implements TickTask {
    * A node without tokens does not overwrite this. While a cluster enables tokens, a call thus has
    * the same caller on the nodes that have restarted and on the others.
    */
-  readonly #caller: number;
+  #caller = 0;
+  /** The latest time in the ID of a call that has been sent, and of one sent as another caller. */
+  #lastCallMs = 0;
+  #earlierCallerMs = 0;
   readonly #tick: Tick;
   readonly #keepAlive: KeepAlive = new KeepAlive();
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
@@ -130,8 +134,14 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** The owner must arrange for `onTickEnd` to run as the first task of `tick`. */
   constructor(limits: RemoteOptions, tick: Tick) {
     this.#limits = limits;
-    this.#caller = limits.token === undefined ? 0 : callerOf(tokenName(limits.token)!);
     this.#tick = tick;
+  }
+
+  /** Sets the token of all connections on which requests are sent from now on. */
+  setToken(token: string | undefined): void {
+    const caller = token === undefined ? 0 : callerOf(tokenName(token)!);
+    if (caller !== this.#caller) this.#earlierCallerMs = this.#lastCallMs;
+    this.#caller = caller;
   }
 
   get isEmpty(): boolean {
@@ -197,12 +207,20 @@ export class RequestTable<Route = undefined> implements TickTask {
     this.#callbacks.cancel(id);
   }
 
-  /** Returns false, and fails the request, if it cannot be encoded. */
+  /** Returns false, and fails the request, if it cannot be encoded or safely resent. */
   send(pending: PendingRequest<Route>, connection: Connection, now: number): boolean {
     const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
     const { sentId: id, request } = pending;
     const heldMs = this.#timeoutMsOf(request) - timeoutMs;
     const call = request.call && withCaller(agedBy(request.call, heldMs), this.#caller);
+    if (call !== undefined) {
+      // Nodes remember a call under the name of its token, and would run it again under another.
+      if (call.isResent && call.timeMs <= this.#earlierCallerMs) {
+        this.fail(pending, { ...lostResponse(false, TOKEN_REPLACED), isFinal: true });
+        return false;
+      }
+      this.#lastCallMs = Math.max(this.#lastCallMs, call.timeMs);
+    }
     try {
       const sent = withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call });
       // The factory `forwardRequest` would make every client load all messages between nodes.

@@ -18,8 +18,8 @@ export interface ConnectionAuth {
   readonly clusterKey?: Uint8Array | undefined;
   /** The tokens of which a node requires one from each client. */
   readonly tokens?: TokenFile | undefined;
-  /** The token of a client. It is sent only to a node that requires one. */
-  readonly token?: string | undefined;
+  /** The current token of a client. It is sent only to a node that requires one. */
+  token?: string | undefined;
 }
 
 export interface DialTarget {

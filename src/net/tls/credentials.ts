@@ -11,15 +11,15 @@ import { createSecureContext, type SecureContext, type SecureContextOptions } fr
 import { type ReloadListener, WatchedFiles } from "../fs/watched-files.ts";
 
 /**
- * The paths of the PEM files for TLS. Without `cert` and `key`, the process verifies its peers but
- * does not authenticate itself.
+ * The PEM files for TLS, each as its path or its content. Without `cert` and `key`, the process
+ * verifies its peers but does not authenticate itself.
  */
 export interface TlsFiles {
-  /** The path of this process's certificate. */
+  /** This process's certificate. */
   readonly cert?: string;
-  /** The path of the certificate's private key. */
+  /** The certificate's private key. */
   readonly key?: string;
-  /** The path of the trusted certificate authorities. */
+  /** The trusted certificate authorities. */
   readonly ca: string;
 }
 
@@ -30,10 +30,10 @@ export class CredentialsError extends Error {
   readonly path: string;
   readonly problem: string;
 
-  constructor(field: keyof TlsFiles, path: string, problem: string) {
-    super(`${path}: ${problem}`);
+  constructor(field: keyof TlsFiles, file: string, problem: string) {
+    super(`${nameOf(file)}: ${problem}`);
     this.field = field;
-    this.path = path;
+    this.path = nameOf(file);
     this.problem = problem;
   }
 }
@@ -53,9 +53,12 @@ export class Credentials {
   constructor(files: TlsFiles, onReload?: ReloadListener) {
     this.#files = new WatchedFiles({
       subject: "certificate",
-      paths: [files.cert, files.key, files.ca].filter((path) => path !== undefined),
+      paths: [files.cert, files.key, files.ca]
+        .filter((file) => file !== undefined)
+        .filter((file) => !isPemText(file)),
       load: () => loadCredentials(files),
-      summarize: ({ certificate }) => `${files.cert} is valid until ${certificate?.validTo}`,
+      summarize: ({ certificate }) =>
+        `${nameOf(files.cert)} is valid until ${certificate?.validTo}`,
       onReload,
     });
   }
@@ -93,7 +96,11 @@ function loadCredentials(files: TlsFiles): LoadedCredentials {
   }
   const key = readPem(files, "key");
   if (!certificate.checkPrivateKey(parsePrivateKey(files, key))) {
-    throw new CredentialsError("key", files.key!, `the key does not belong to ${files.cert}`);
+    throw new CredentialsError(
+      "key",
+      files.key!,
+      `the key does not belong to ${nameOf(files.cert)}`,
+    );
   }
   const all = { ...options, cert, key };
   return { options: all, context: createContext(files, "cert", all), certificate };
@@ -118,6 +125,7 @@ function createContext(
 
 function readPem(files: TlsFiles, field: keyof TlsFiles): string {
   const path = files[field] ?? "";
+  if (isPemText(path)) return path;
   try {
     return readFileSync(path, "utf8");
   } catch (error) {
@@ -148,6 +156,17 @@ function parsePrivateKey(files: TlsFiles, pem: string): ReturnType<typeof create
       `not a valid private key in unencrypted PEM format: ${errorMessage(error)}`,
     );
   }
+}
+
+/** Content that is damaged counts too, because an error for a path would repeat the secret. */
+export function isPemText(file: string): boolean {
+  // The last two alternatives are a PEM file and a DER structure in Base64.
+  return /-----(BEGIN|END)|\n|^LS0tLS1CRUdJT|^M[A-Za-z0-9+/]{60}/.test(file);
+}
+
+/** Returns the name of a file for messages, which must never contain a private key. */
+function nameOf(file = ""): string {
+  return isPemText(file) ? "the PEM text" : file;
 }
 
 function errorMessage(error: unknown): string {

@@ -1,6 +1,11 @@
 /** The section `tls`: the certificate of a node and the authorities that it trusts. */
 import type { ReloadListener } from "../../net/fs/watched-files.ts";
-import { Credentials, CredentialsError, type TlsFiles } from "../../net/tls/credentials.ts";
+import {
+  Credentials,
+  CredentialsError,
+  isPemText,
+  type TlsFiles,
+} from "../../net/tls/credentials.ts";
 import { CLIENT_AUTH_MODES, type TlsPolicy } from "../../net/tls/tls-security.ts";
 import { required, section, setting, type SettingEntries } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
@@ -56,6 +61,9 @@ export function loadCredentials(
   onReload?: ReloadListener,
 ): Credentials {
   try {
+    // Settings are printed and logged, so they must not contain a key.
+    const field = (["key", "cert", "ca"] as const).find((each) => isPemText(files[each]));
+    if (field) throw new CredentialsError(field, files[field], "a node needs a path");
     return new Credentials(files, onReload);
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Connection } from "#src/client/remote/connection.ts";
-import { DEFAULT_REMOTE_OPTIONS } from "#src/client/remote/remote-options.ts";
+import { DEFAULT_REMOTE_OPTIONS, type RemoteOptions } from "#src/client/remote/remote-options.ts";
 import { RequestTable } from "#src/client/remote/request-table.ts";
 import { newCallId } from "#src/core/protocol/call-id.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
@@ -21,9 +21,10 @@ const FORBIDDEN = failed("FORBIDDEN", "the token may only read");
 function ignore(): void {}
 
 /** Sends a request. Each of its messages has a connection of its own, and a number from 0. */
-function start(t: TestContext, request: ClientRequest, options = {}) {
+function start(t: TestContext, request: ClientRequest, options: Partial<RemoteOptions> = {}) {
   const tick = Object.assign(new Tick(), { schedule: ignore });
   const table = new RequestTable({ ...DEFAULT_REMOTE_OPTIONS, drainMs: 0, ...options }, tick);
+  table.setToken(options.token as string | undefined);
   const outcomes: string[] = [];
   const settle = (each: Outcome): void =>
     void outcomes.push("code" in each ? each.code : each.kind);
