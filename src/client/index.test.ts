@@ -25,6 +25,7 @@ test("gramme/client exports exactly these values", () => {
     "Context",
     "DELETE",
     "GrammeError",
+    "JobError",
     "bytes",
     "connect",
     "json",

@@ -44,6 +44,8 @@ export class RunningJob {
   #lastTurn: Promise<unknown> = Promise.resolve();
   /** Whether a commit of `complete` may be what has ended the claim. */
   #isCommitting = false;
+  /** The store may be closing, so no write is repeated, even that of an earlier outcome. */
+  #isInterrupted = false;
   #completion: "done" | { readonly error: unknown } | undefined = undefined;
   #outcome: Outcome | undefined = undefined;
   #onOutcome: () => void = () => {};
@@ -83,6 +85,7 @@ export class RunningJob {
 
   /** Aborts the handler, and gives the job back. */
   interrupt(error: unknown): void {
+    this.#isInterrupted = true;
     this.#end({ kind: "interrupted", error }, true);
   }
 
@@ -226,7 +229,7 @@ export class RunningJob {
         this.#isHeld = false;
       } catch (error) {
         this.#context.report("outage", error, this.key);
-        if (!isOutage(error) || this.#outcome?.kind === "interrupted") break;
+        if (!isOutage(error) || this.#isInterrupted) break;
         if (clock.now() + OUTAGE_PAUSE_MS >= this.#leaseEndsAt) break;
         await pause(clock, OUTAGE_PAUSE_MS);
       }
