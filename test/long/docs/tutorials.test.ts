@@ -40,12 +40,13 @@ const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+
 /** npx takes more CPU time than most commands, so the other pages start its programs directly. */
 const NPX_PAGE = "docs/tutorial/redis-client.md";
 
-/** The native, HTTP and Redis ports of five nodes of `gramme dev`, and its console port. */
+/** The native, HTTP and Redis ports of five nodes of `gramme dev`, its console, and an example. */
 const DEFAULT_PORTS = [
   7400, 7401, 7402, 7403, 7404, 7480, 7481, 7482, 7483, 7484, 6379, 6380, 6381, 6382, 6383, 7479,
+  3000,
 ];
 /** These commands keep running, as if in a terminal of their own. */
-const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start|backup .*--follow)\b/;
+const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start|backup .*--follow)\b|\/main\.ts$/;
 const COMMAND_TIMEOUT_MS = 60_000;
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
@@ -91,7 +92,9 @@ class Sandbox {
   constructor(basePort: number) {
     this.#basePort = basePort;
     for (const name of ["package.json", "tsconfig.json"]) copyFileSync(name, join(this.#dir, name));
-    for (const name of ["dist", "node_modules"]) symlinkSync(resolve(name), join(this.#dir, name));
+    for (const name of ["dist", "examples", "node_modules"]) {
+      symlinkSync(resolve(name), join(this.#dir, name));
+    }
     // Process groups do not receive the signals of this process, so pass them on.
     for (const signal of STOP_SIGNALS) process.on(signal, this.#abort);
   }
@@ -107,7 +110,7 @@ class Sandbox {
     if (!/\.[jt]s$/.test(name)) return;
     // test/long/package/ checks the declaration files, which takes most of the time.
     const flags = "--ignoreConfig --target esnext --types node --checkJs --noEmit --skipLibCheck";
-    await this.#runToEnd(`node_modules/.bin/tsc ${flags} ${name}`, "");
+    await this.#runToEnd(`node_modules/.bin/tsc ${flags} --allowImportingTsExtensions ${name}`, "");
   }
 
   async run({ command, output, retries }: CommandStep): Promise<void> {
@@ -160,6 +163,7 @@ class Sandbox {
       GRAMME_CONSOLE_PORT: String(this.#port(7479)),
       GRAMME_REDIS_PORT: String(this.#port(6379)),
       GRAMME_NODE: at(this.#port(7400)),
+      PORT: String(this.#port(3000)),
       // Makes redis-cli format its replies as it does in a terminal.
       FAKETTY: "1",
       // Keeps npx away from the network and from the user's cache.
