@@ -5,7 +5,13 @@ import { useCluster } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
-import { formatAgo, formatBytes, formatShort, formatTime } from "../../components/format.ts";
+import {
+  formatAgo,
+  formatBytes,
+  formatShort,
+  formatTime,
+  plural,
+} from "../../components/format.ts";
 import { Members } from "../../components/member.tsx";
 import { EmptyState, ErrorState, Loading, Notice } from "../../components/states.tsx";
 import { type Column, Table } from "../../components/table.tsx";
@@ -35,10 +41,11 @@ const SLOW_COLUMNS: readonly Column<SlowRequest>[] = [
   { header: "Time", cell: ({ time }) => <span class="muted">{formatTime(time)}</span> },
   {
     header: "Request",
-    cell: ({ client, operation, scopes }) => (
+    cell: ({ client, operation, scopes, reruns }) => (
       <>
         {client.command?.toUpperCase() ?? operation}
         {scopes > 0 && <div class="muted">across {scopes} scopes</div>}
+        {reruns > 0 && <div class="muted">with {plural(reruns, "rerun")}</div>}
       </>
     ),
   },

@@ -2,7 +2,7 @@
 import { nodeName } from "../../core/model/node-id.ts";
 import {
   formatClient,
-  formatScopes,
+  formatExtent,
   formatTimeSpent,
   type TopReport,
 } from "../../core/node/reports/top-report.ts";
@@ -53,7 +53,7 @@ function slowRequests(report: TopReport): string {
     right: ["AGE", "TOOK"],
     rows: report.slowRequests.map((request) => [
       `${request.client.command?.toUpperCase() ?? request.operation} ${request.key}` +
-        formatScopes(request.scopes),
+        formatExtent(request.scopes, request.reruns),
       request.bucket,
       formatDuration(Math.max(0, Date.now() - request.time)),
       `${Math.round(request.elapsedMs)} ms`,

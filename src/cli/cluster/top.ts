@@ -45,6 +45,10 @@ interface Activity extends Pick<NodeStatus, "residentBytes" | "keys" | "hints" |
   /** The upper bound of the quantile's power-of-two bucket. Null if there were no requests. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
+  /** These three describe whole transactions and updates. */
+  readonly transactionsPerSecond: number;
+  readonly rerunsPerSecond: number;
+  readonly transactionP99Ms: number | null;
   readonly cpuShare: number;
 }
 
@@ -62,6 +66,9 @@ const NUMERIC_COLUMNS = [
   "FAILED/S",
   "P50",
   "P99",
+  "TX/S",
+  "RERUNS/S",
+  "TX P99",
   "IN FLIGHT",
   "CPU",
   "MEMORY",
@@ -157,15 +164,21 @@ function activityBetween(
   if (now === undefined || before?.generation !== now.generation) return null;
   const { requests, residentBytes, keys, hints, openRequests } = now;
   const elapsedMs = now.uptimeMs - before.uptimeMs;
-  const ratePerSecond = (counter: "reads" | "writes" | "failed"): number =>
-    Math.round(((requests[counter] - before.requests[counter]) * 1_000) / elapsedMs);
-  const durations = requests.durations.map((count, at) => count - before.requests.durations[at]!);
+  const perSecond = (count: number): number => Math.round((count * 1_000) / elapsedMs);
+  const ratePerSecond = (counter: "reads" | "writes" | "failed" | "reruns"): number =>
+    perSecond(requests[counter] - before.requests[counter]);
+  const histogram = (name: "durations" | "transactionDurations"): number[] =>
+    requests[name].map((count, at) => count - before.requests[name][at]!);
+  const [durations, transactions] = [histogram("durations"), histogram("transactionDurations")];
   return {
     readsPerSecond: ratePerSecond("reads"),
     writesPerSecond: ratePerSecond("writes"),
     failedPerSecond: ratePerSecond("failed"),
     p50Ms: quantileMs(durations, 0.5),
     p99Ms: quantileMs(durations, 0.99),
+    transactionsPerSecond: perSecond(transactions.reduce((sum, count) => sum + count, 0)),
+    rerunsPerSecond: ratePerSecond("reruns"),
+    transactionP99Ms: quantileMs(transactions, 0.99),
     cpuShare: (now.cpuMs - before.cpuMs) / elapsedMs,
     openRequests,
     residentBytes,
@@ -194,9 +207,10 @@ function printTables(nodes: readonly Row[], top: TopReport | undefined): void {
 function cellsOf(activity: Activity): readonly string[] {
   const { readsPerSecond, writesPerSecond, failedPerSecond, p50Ms, p99Ms } = activity;
   const { openRequests, cpuShare, residentBytes, keys, hints } = activity;
-  const times = [p50Ms, p99Ms].map((ms) => (ms === null ? "-" : `<${ms} ms`));
+  const { transactionsPerSecond, rerunsPerSecond, transactionP99Ms } = activity;
+  const time = (ms: number | null): string => (ms === null ? "-" : `<${ms} ms`);
+  const requests = [readsPerSecond, writesPerSecond, failedPerSecond, time(p50Ms), time(p99Ms)];
+  const transactions = [transactionsPerSecond, rerunsPerSecond, time(transactionP99Ms)];
   const used = [openRequests, `${Math.round(cpuShare * 100)} %`, formatBytes(residentBytes)];
-  return [readsPerSecond, writesPerSecond, failedPerSecond, ...times, ...used, keys, hints].map(
-    String,
-  );
+  return [...requests, ...transactions, ...used, keys, hints].map(String);
 }

@@ -20,6 +20,7 @@ import type { BucketRef } from "./key-request.ts";
 import { type Conflict, TransactionAttempt } from "./transaction-attempt.ts";
 import { TransactionTurns } from "./transaction-turns.ts";
 import type { Key } from "../../core/model/keys/key.ts";
+import { inCallSpan } from "../../net/telemetry.ts";
 
 export interface TransactionJob<Result> {
   readonly bucket: BucketRef;
@@ -28,6 +29,7 @@ export interface TransactionJob<Result> {
   readonly queue: KeyQueue;
   /** Set for an update. Without a write, its one read needs only a confirmation, and no check. */
   readonly onlyKey?: Key;
+  readonly onRerun?: (() => void) | undefined;
   readonly run: (attempt: TransactionAttempt) => Result | PromiseLike<Result>;
 }
 
@@ -41,16 +43,19 @@ export async function startTransaction<View, Result>(
   const options = checkOptions("transaction", given);
   if (typeof body !== "function") throw invalidOption("the callback", "a function", body);
   refuseInCallback(name);
-  return runTransaction({
-    bucket: { scope },
-    options,
-    budget: new TimeBudget(options.timeoutMs, clockOf(scope)),
-    queue: scope.updates,
-    run: (attempt) => {
-      const view = viewOf(attempt);
-      return attempt.run(() => body(view));
-    },
-  });
+  return inCallSpan("transaction", options, (traced, onRerun) =>
+    runTransaction({
+      bucket: { scope },
+      options: traced,
+      budget: new TimeBudget(options.timeoutMs, clockOf(scope)),
+      queue: scope.updates,
+      onRerun,
+      run: (attempt) => {
+        const view = viewOf(attempt);
+        return attempt.run(() => body(view));
+      },
+    }),
+  );
 }
 
 export async function runTransaction<Result>(job: TransactionJob<Result>): Promise<Result> {
@@ -70,6 +75,7 @@ export async function runTransaction<Result>(job: TransactionJob<Result>): Promi
     if ("result" in ended) return ended.result;
     if (!retries.afterConflict()) throw contended(job.onlyKey);
     known = ended.conflict;
+    job.onRerun?.();
   }
 }
 
@@ -92,9 +98,10 @@ async function runAttempt<Result>(
   if (failure !== undefined && "result" in ended) ended = failure;
   const isValidated =
     onlyKey === undefined && (failure === undefined || dependsOnData(failure.error));
-  const turn = retries.afterRun(clock.now() - startedAt);
-  const { batch } = attempt;
-  const onlyChecks = { checks: batch.checks, items: [] };
+  const runMs = clock.now() - startedAt;
+  const turn = retries.afterRun(runMs);
+  const batch = { ...attempt.batch, progress: retries.progressAfter(runMs) };
+  const onlyChecks = { ...batch, items: [] };
   const commits = "result" in ended && attempt.hasWrites;
   let conflict: Conflict | undefined;
   if (commits || isValidated) {

@@ -209,14 +209,15 @@ export class TransactionTurns {
   /** A conflict without failed checks means that it is the turn of another transaction. */
   #sendOnce(
     attempt: TransactionAttempt,
-    { checks, items, claim }: AtomicBatch,
+    { checks, items, claim, progress }: AtomicBatch,
     turn: TurnRequest,
     home: Key = homeKeyOf(this.#partitioner, { checks, items, claim }),
   ): Promise<Answer> {
     const { options, budget } = this.#job;
+    const contentionMs = Math.max(0, Math.round(budget.elapsedMs) - (progress?.callbackMs ?? 0));
     return sendAtomicBatch<Answer>(
       attempt.refOf(home),
-      { checks, items, claim, turn },
+      { checks, items, claim, turn, progress: progress && { ...progress, contentionMs } },
       budget.withRemaining(options),
       () => undefined,
       (encoded) => decodeConflict(encoded.slice()),

@@ -5,6 +5,7 @@
  */
 import { TTL_MS_MAX } from "../../core/model/buckets/catalogue.ts";
 import type { Key } from "../../core/model/keys/key.ts";
+import { inCallSpan } from "../../net/telemetry.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import {
   checkOptions,
@@ -48,6 +49,7 @@ interface UpdateJob<V> {
   readonly budget: TimeBudget;
   /** Undefined keeps the expiry. */
   readonly ttlMs: number | undefined;
+  readonly onRerun: (() => void) | undefined;
 }
 
 export async function runUpdate<V>(
@@ -59,15 +61,22 @@ export async function runUpdate<V>(
   const { scope, name } = access;
   const ref = access.ref(userKey);
   const { signal, timeoutMs } = checkOptions("update", given);
-  const { ttlMs: requestedTtlMs, ...options } = given;
+  const { ttlMs, ...options } = given;
   if (typeof change !== "function") throw invalidOption("the callback", "a function", change);
   if (signal?.aborted === true) throw aborted(signal);
   refuseInCallback(name);
   const budget = new TimeBudget(timeoutMs, clockOf(scope));
-  await scope.updates.acquire(ref.key, signal, budget.deadlineAt);
+  return inCallSpan("update", options, (traced, onRerun) =>
+    updateInOrder({ access, ref, change, options: traced, budget, ttlMs, onRerun }),
+  );
+}
+
+async function updateInOrder<V>(job: UpdateJob<V>): Promise<V | undefined> {
+  const { access, ref, options, budget } = job;
+  const { scope, name } = access;
+  await scope.updates.acquire(ref.key, options.signal, budget.deadlineAt);
   try {
     if (!scope.isClosed) await access.ready(budget.withRemaining(options));
-    const job = { access, ref, change, options, budget, ttlMs: requestedTtlMs };
     if (access.isLinearizable) return await updateInTransaction(job);
     if (access.merge === undefined) throw kindMismatch(name, "an update without a resolver");
     return await updateWithContext(job);
@@ -77,7 +86,7 @@ export async function runUpdate<V>(
 }
 
 function updateInTransaction<V>(job: UpdateJob<V>): Promise<V | undefined> {
-  const { access, ref, options, budget, ttlMs } = job;
+  const { access, ref, options, budget, ttlMs, onRerun } = job;
   const { key } = ref;
   const run = async (attempt: TransactionAttempt): Promise<V | undefined> => {
     const value = changedValue(job, await attempt.values(key));
@@ -88,7 +97,7 @@ function updateInTransaction<V>(job: UpdateJob<V>): Promise<V | undefined> {
     return decodeWith(access.codec, value, key);
   };
   const queue = access.scope.updates;
-  return runTransaction({ bucket: ref, options, budget, queue, onlyKey: key, run });
+  return runTransaction({ bucket: ref, options, budget, queue, onlyKey: key, onRerun, run });
 }
 
 async function updateWithContext<V>(job: UpdateJob<V>): Promise<V | undefined> {

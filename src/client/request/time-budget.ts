@@ -7,10 +7,16 @@ export class TimeBudget {
   /** A time on the clock, or Infinity if the call has no timeout. */
   readonly deadlineAt: number;
   readonly #clock: ClientClock;
+  readonly #startedAt: number;
 
   constructor(timeoutMs: number | undefined, clock: ClientClock) {
     this.#clock = clock;
-    this.deadlineAt = timeoutMs === undefined ? Infinity : clock.now() + timeoutMs;
+    this.#startedAt = clock.now();
+    this.deadlineAt = this.#startedAt + (timeoutMs ?? Infinity);
+  }
+
+  get elapsedMs(): number {
+    return this.#clock.now() - this.#startedAt;
   }
 
   /** Returns the options for the next request. Throws `TIMED_OUT` if no time remains. */

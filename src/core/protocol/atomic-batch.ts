@@ -49,6 +49,8 @@ export interface AtomicBatch {
   readonly claim?: readonly Key[] | undefined;
   /** Set if the batch is a step of a transaction across partitions. Only nodes send those. */
   readonly step?: CommitStep | undefined;
+  /** Set if the batch has a `turn`, and its success ends its transaction. */
+  readonly progress?: TransactionProgress | undefined;
 }
 
 export interface TurnRequest {
@@ -60,6 +62,18 @@ export interface TurnRequest {
   readonly waitedMs: number;
   /** How long other writes should wait for the transaction's next batch, if a check fails. */
   readonly turnMs: number;
+}
+
+/** See `transaction-progress.ts`. */
+export interface TransactionProgress {
+  /** How often the callback has run again after a conflict. */
+  readonly reruns: number;
+  /** Whether the transaction has no retry left. */
+  readonly isLastRun: boolean;
+  /** The time of the latest run of the callback, including its reads. */
+  readonly callbackMs: number;
+  /** The rest of the time from the call until the client has sent this batch. */
+  readonly contentionMs: number;
 }
 
 /** Requires a key, a range of tuple keys, or the matches of an index to have a version. */

@@ -5,9 +5,10 @@
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/keys/key.ts";
 import type { NodeId } from "../model/node-id.ts";
-import type { FailureCode } from "./outcomes.ts";
+import type { TransactionProgress } from "./atomic-batch.ts";
 import type { TransactionTiming } from "./request-timing.ts";
 import type { OperationKind } from "./requests.ts";
+import type { OutcomeName } from "./transaction-progress.ts";
 
 /** The reason why a replica allocated a new actor epoch for a key. See `replica/replica.ts`. */
 export type EpochReason = "first" | "context-ahead" | "boot-floor" | "replica-ahead" | "damaged";
@@ -110,7 +111,9 @@ export interface RequestFinished extends Partial<TransactionTiming> {
   readonly kind: "request-finished";
   readonly operation: OperationKind;
   readonly key: Key;
-  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "reply" | "result" | FailureCode;
+  readonly outcome: OutcomeName;
+  /** Set if the request has ended a transaction or an update. */
+  readonly ended?: TransactionProgress;
   readonly elapsedMs: number;
   /**
    * The quorum size, out of `replicaCount`. Both are 0 if the request was rejected on admission.

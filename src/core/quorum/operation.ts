@@ -28,6 +28,7 @@ import {
   failed,
   type Outcome,
 } from "../protocol/outcomes.ts";
+import { endedTransactionOf, outcomeNameOf } from "../protocol/transaction-progress.ts";
 import { hasTransactionTiming } from "../protocol/request-timing.ts";
 import { type ClientRequest, isPeerStep, isReadOnly } from "../protocol/requests.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
@@ -288,12 +289,13 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     const outcome = result.kind === "failed" ? failureFor(this.admitted, result) : result;
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, onOutcome, timer } = this.admitted;
+    const { forwarder, request, received = request, onOutcome, timer } = this.admitted;
     const { effects } = this.env;
     this.#accountWait(now);
     this.env.onResponded(now, this.span, timer.timing);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
-    if (!isPeerStep(request)) this.#report(now, request, outcome);
+    // At the home of a batch across partitions, only `received` is the whole batch.
+    if (!isPeerStep(request)) this.#report(now, received, outcome);
     const later = laterOutcomesOf(outcome);
     const count = Math.min(later.length, request.later.length);
     for (let at = 0; at < count; at++) this.#report(now, request.later[at]!, later[at]!);
@@ -312,19 +314,21 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return { ...outcome, detail: `${outcome.detail} (${self} ${CUT_OFF_DETAIL})` };
   }
 
-  #report(now: Instant, { operation, key }: ClientRequest, outcome: Outcome): void {
+  #report(now: Instant, command: ClientRequest, outcome: Outcome): void {
     const { request, startedAt, replicas, timer } = this.admitted;
-    const event: RequestFinished = {
+    let event: RequestFinished = {
       kind: "request-finished",
-      operation,
-      key,
-      outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
+      operation: command.operation,
+      key: command.key,
+      outcome: outcomeNameOf(command, outcome),
       elapsedMs: now - startedAt,
       needed: requiredReplicas(this.admitted),
       replicaCount: replicas.length,
       isForwarded: this.isForwarded,
       traceparent: request.traceparent,
     };
+    const ended = endedTransactionOf(command, outcome);
+    if (ended !== undefined) event = { ...event, ended };
     const { scopes, prepareMs, holdMs } = timer.timing;
     const hasMore = hasTransactionTiming(timer.timing);
     this.env.effects.emit(hasMore ? { ...event, scopes, prepareMs, holdMs } : event);

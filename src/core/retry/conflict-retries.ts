@@ -12,7 +12,11 @@
  * Only a conflict is retried. After OUTCOME_UNKNOWN the write may have been applied, so repeating
  * the transaction could apply the change twice.
  */
-import { TURN_MS_MAX, type TurnRequest } from "../protocol/atomic-batch.ts";
+import {
+  TURN_MS_MAX,
+  type TransactionProgress,
+  type TurnRequest,
+} from "../protocol/atomic-batch.ts";
 
 export const CONFLICT_RETRIES_DEFAULT = 100;
 /** Each conflict adds this to the turn, for the delays that the client cannot measure. */
@@ -42,6 +46,12 @@ export class ConflictRetries {
     const wantsTurn = this.#conflicts < this.#retriesMax && this.#overruns < OVERRUNS_MAX;
     this.#turnMs = wantsTurn ? Math.min(neededMs, TURN_MS_MAX) : 0;
     return { id: this.#id, isRerun: this.#conflicts > 0, waitedMs: 0, turnMs: this.#turnMs };
+  }
+
+  /** Returns the progress after a run that took `runMs`. Its sender fills in `contentionMs`. */
+  progressAfter(runMs: number): TransactionProgress {
+    const [reruns, callbackMs] = [this.#conflicts, Math.max(0, Math.round(runMs))];
+    return { reruns, isLastRun: reruns >= this.#retriesMax, callbackMs, contentionMs: 0 };
   }
 
   /** Returns whether a retry is left. */

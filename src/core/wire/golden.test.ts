@@ -261,6 +261,21 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     ),
   ],
   [
+    "ask-progress",
+    messages.forwardRequest(
+      clientRequest({
+        operation: "batch",
+        key: KEY,
+        body: {
+          checks: [],
+          items: [],
+          turn: TURN,
+          progress: { reruns: 2, isLastRun: true, callbackMs: 8, contentionMs: 9 },
+        },
+      }),
+    ),
+  ],
+  [
     "ask-step",
     messages.forwardRequest(
       clientRequest({

@@ -25,7 +25,7 @@
  * A request with a body has it in place of the value. `protocol/range.ts` describes a range.
  *
  *     call      the command's name · its input
- *     batch     count × check │ count × item │ optional preview, turn, claim and step
+ *     batch     count × check │ count × item │ optional preview, turn, claim, step and progress
  *       check     kind u8 · key · version u64, and for a range (1) bounds, and for an
  *                 index (2) count u8 · paths · reverse u8 · entries · positions (both bounds)
  *       item      operation u8 · key · context blob · ttlMs · value blob or call
@@ -33,6 +33,7 @@
  *       turn      1 u8 · id · isRerun u8 · waitedMs · turnMs
  *       claim     2 u8 · count × key
  *       step      3 u8 · kind u8 · attempt · decision key · scope
+ *       progress  4 u8 · reruns · isLastRun u8 · callbackMs · contentionMs
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
  * is 0. A numeric level is sent even if it is out of range, so that the node can reject it with a
@@ -59,6 +60,7 @@ import {
   type AtomicBatch,
   type AtomicCheck,
   type AtomicItem,
+  type TransactionProgress,
   type TurnRequest,
 } from "../protocol/atomic-batch.ts";
 import { PEER_STEP } from "../protocol/cross-partition.ts";
@@ -114,13 +116,19 @@ export const ITEM_OPERATION: WireField<AtomicItem["operation"]> = oneOf([
   "delete",
   "mutate",
 ]);
-export const BATCH_FIELD = { preview: 0, turn: 1, claim: 2, step: 3 } as const;
+export const BATCH_FIELD = { preview: 0, turn: 1, claim: 2, step: 3, progress: 4 } as const;
 export const CLAIM: WireField<readonly Key[]> = list(ENTRY_COUNT, keyField);
 export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
   id: varint,
   isRerun: bool,
   waitedMs: varint,
   turnMs: varint,
+});
+export const PROGRESS: WireField<TransactionProgress> = struct<TransactionProgress>({
+  reruns: varint,
+  isLastRun: bool,
+  callbackMs: varint,
+  contentionMs: varint,
 });
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
@@ -193,7 +201,7 @@ function writeCall(writer: ByteWriter, { command, input }: CommandCall): void {
 }
 
 function writeBatch(writer: ByteWriter, batch: AtomicBatch): void {
-  const { checks, items, preview, turn, claim, step } = batch;
+  const { checks, items, preview, turn, claim, step, progress } = batch;
   CHECKS.write(writer, checks);
   ENTRY_COUNT.write(writer, items.length);
   for (const item of items) {
@@ -220,6 +228,9 @@ function writeBatch(writer: ByteWriter, batch: AtomicBatch): void {
     assert(step.kind !== "decide", "a home would send only its own part of a batch");
     writer.u8(BATCH_FIELD.step);
     PEER_STEP.write(writer, step);
+  } else if (progress !== undefined) {
+    writer.u8(BATCH_FIELD.progress);
+    PROGRESS.write(writer, progress);
   }
 }
 

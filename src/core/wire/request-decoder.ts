@@ -41,6 +41,7 @@ import {
   CHECKS,
   CLAIM,
   ITEM_OPERATION,
+  PROGRESS,
   TURN,
   UNCONFIRMED,
 } from "./request-codec.ts";
@@ -169,6 +170,7 @@ function readBatch(reader: ByteReader): AtomicBatch | undefined {
     field = reader.u8();
   }
   if (field === BATCH_FIELD.claim) return { ...batch, claim: CLAIM.read(reader) };
+  if (field === BATCH_FIELD.progress) return { ...batch, progress: PROGRESS.read(reader) };
   return field === BATCH_FIELD.step ? { ...batch, step: PEER_STEP.read(reader) } : undefined;
 }
 

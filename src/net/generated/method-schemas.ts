@@ -136,7 +136,7 @@ const RequestClient = v.object({
 });
 
 const TimeSpent = v.object({
-  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold"]),
+  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold", "callback", "contention"]),
   ms: v.pipe(v.number(), v.minValue(0)),
   nodes: rules.NODE_IDS,
 });
@@ -149,6 +149,7 @@ const SlowRequest = v.object({
   client: RequestClient,
   operation: v.string(),
   scopes: rules.COUNT,
+  reruns: rules.COUNT,
   outcome: v.string(),
   elapsedMs: v.pipe(v.number(), v.minValue(0)),
   spent: rules.list(TimeSpent),

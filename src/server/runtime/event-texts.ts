@@ -18,7 +18,7 @@ import {
   type NodeId,
   processIndexOf,
 } from "../../core/model/node-id.ts";
-import { formatScopes } from "../../core/node/reports/top-report.ts";
+import { formatExtent } from "../../core/node/reports/top-report.ts";
 import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { ClientFields } from "../../net/auth/access-events.ts";
 import type { LogLevel } from "../config/log-level.ts";
@@ -247,9 +247,10 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   })),
 
   // Requests
-  "slow-request": ({ operation, key, scopes = 0, elapsedMs, spent }, { self }) => {
-    const request = `a ${operation} request${formatScopes(scopes)} in bucket ${bucketOf(key)}`;
-    const message = `${self} took ${Math.round(elapsedMs)} ms for ${request} (${spent}).`;
+  "slow-request": ({ operation, key, scopes = 0, reruns, elapsedMs, spent }, { self }) => {
+    const name = operation === "transaction" ? operation : `${operation} request`;
+    const request = `a ${name}${formatExtent(scopes, reruns)} in bucket ${bucketOf(key)}`;
+    const message = `${self} served ${request}, which took ${Math.round(elapsedMs)} ms (${spent}).`;
     // One delay of a node makes all of its open requests slow. `gramme top` lists each of them.
     return { ...warn(message), series: bucketOf(key) };
   },

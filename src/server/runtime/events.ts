@@ -162,6 +162,7 @@ export type SlowRequestEvent = Pick<
   "operation" | "key" | "scopes" | "outcome" | "elapsedMs" | "traceparent"
 > & {
   readonly kind: "slow-request";
+  readonly reruns: number;
   /** These two are texts for people. */
   readonly client: string;
   readonly spent: string;

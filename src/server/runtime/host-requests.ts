@@ -26,6 +26,7 @@ import {
   withEnvelope,
   type OperationKind,
 } from "../../core/protocol/requests.ts";
+import { endedTransactionOf, wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { KeepAlive } from "../../net/tcp/keep-alive.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
@@ -431,9 +432,10 @@ export class HostRequests {
     if (isCheap && this.#deps.inputAt() - open.arrival.at < this.#host.log.slowMs) return;
     const now = performance.now();
     const elapsedMs = now - open.arrival.at;
-    if (elapsedMs < this.#host.log.slowMs) return;
+    const ended = endedTransactionOf(request, outcome);
+    if (wholeMsOf(elapsedMs, ended) < this.#host.log.slowMs) return;
     const cpuMs = timing === undefined ? 0 : now - Math.max(this.#deps.inputAt(), open.arrival.at);
-    const slow = { request, client, outcome, elapsedMs, cpuMs, timing: timing ?? NO_WAITS };
+    const slow = { request, client, outcome, elapsedMs, cpuMs, ended, timing: timing ?? NO_WAITS };
     for (const event of this.#host.slowRequests.add(slow)) this.#host.emit(event);
   }
 

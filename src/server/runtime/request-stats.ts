@@ -6,6 +6,7 @@ import type { RequestsStatus } from "../../core/node/reports/status.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";
 import { isFailureCode } from "../../core/protocol/outcomes.ts";
 import { isReadOnly } from "../../core/protocol/requests.ts";
+import { wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 
 export const FIRST_BUCKET_MS: number = 1 / 8;
 const BUCKET_COUNT = 20;
@@ -17,8 +18,10 @@ export class RequestStats {
   readonly #readLatency = { count: 0, totalMs: 0 };
   readonly #writeLatency = { count: 0, totalMs: 0 };
   readonly #durations: Float64Array = new Float64Array(BUCKET_COUNT);
+  readonly #transactionDurations: Float64Array = new Float64Array(BUCKET_COUNT);
+  #reruns = 0;
 
-  add({ operation, outcome, elapsedMs, replicaCount, isForwarded }: RequestFinished): void {
+  add({ operation, outcome, elapsedMs, replicaCount, isForwarded, ended }: RequestFinished): void {
     if (isForwarded) return;
     const isRead = isReadOnly(operation);
     if (isRead) this.#reads++;
@@ -29,7 +32,10 @@ export class RequestStats {
     const latency = isRead ? this.#readLatency : this.#writeLatency;
     latency.count++;
     latency.totalMs += elapsedMs;
-    this.#durations[Math.min(BUCKET_COUNT - 1, 32 - Math.clz32(elapsedMs / FIRST_BUCKET_MS))]!++;
+    this.#durations[bucketIndexOf(elapsedMs)]!++;
+    if (ended === undefined) return;
+    this.#transactionDurations[bucketIndexOf(wholeMsOf(elapsedMs, ended))]!++;
+    this.#reruns += ended.reruns;
   }
 
   status(): RequestsStatus {
@@ -40,6 +46,12 @@ export class RequestStats {
       readLatency: { ...this.#readLatency },
       writeLatency: { ...this.#writeLatency },
       durations: [...this.#durations],
+      transactionDurations: [...this.#transactionDurations],
+      reruns: this.#reruns,
     };
   }
+}
+
+function bucketIndexOf(ms: number): number {
+  return Math.min(BUCKET_COUNT - 1, 32 - Math.clz32(ms / FIRST_BUCKET_MS));
 }

@@ -1,7 +1,7 @@
 /**
  * The most recent slow requests that clients have sent to this member. A request is timed from its
  * arrival at the host to its response. A forwarded request is recorded only here, with the timing
- * that its coordinator has returned.
+ * that its coordinator has returned. A batch that ends a transaction stands for all of it.
  */
 import { nodeOf } from "../../core/model/node-id.ts";
 import {
@@ -13,11 +13,13 @@ import {
   type TimeSpent,
   TOP_ENTRIES_MAX,
 } from "../../core/node/reports/top-report.ts";
+import type { TransactionProgress } from "../../core/protocol/atomic-batch.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { RunClient } from "../../core/protocol/request-client.ts";
 import { type RequestTiming, totalMsOf } from "../../core/protocol/request-timing.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { laterOutcomesOf } from "../../core/protocol/run.ts";
+import { outcomeNameOf, wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 import type { SlowRequestEvent } from "./events.ts";
 
 /** A Redis client chooses its own name. */
@@ -31,6 +33,7 @@ interface FinishedRequest {
   /** The time since the start of the input that has led to the response. */
   readonly cpuMs: number;
   readonly timing: RequestTiming;
+  readonly ended: TransactionProgress | undefined;
 }
 
 export class SlowRequests {
@@ -65,16 +68,18 @@ export class SlowRequests {
   }
 
   #add(finished: FinishedRequest): SlowRequestEvent {
-    const { key, operation, traceparent } = finished.request;
+    const { request, ended } = finished;
+    const { key, traceparent } = request;
+    const operation = ended === undefined ? request.operation : "transaction";
     const name = finished.client.name?.slice(0, CLIENT_NAME_LENGTH_MAX);
     const client = { ...finished.client, name };
-    const { outcome: result } = finished;
-    const outcome = result.kind === "failed" ? result.code : result.kind;
-    const elapsedMs = roundMs(finished.elapsedMs);
+    const outcome = outcomeNameOf(request, finished.outcome);
+    const elapsedMs = roundMs(wholeMsOf(finished.elapsedMs, ended));
+    const reruns = ended?.reruns ?? 0;
     const spent = this.#timeSpent(finished);
     const { scopes } = finished.timing;
     const details = { time: Date.now(), node: this.#node, client, operation, scopes, outcome };
-    const length = this.#entries.push({ ...keyNameOf(key), ...details, elapsedMs, spent });
+    const length = this.#entries.push({ ...keyNameOf(key), ...details, reruns, elapsedMs, spent });
     if (length > TOP_ENTRIES_MAX) this.#entries.shift();
     this.count++;
     return {
@@ -82,6 +87,7 @@ export class SlowRequests {
       operation,
       key,
       scopes,
+      reruns,
       outcome,
       elapsedMs,
       client: formatClient(client),
@@ -91,7 +97,7 @@ export class SlowRequests {
   }
 
   /** The time that the core has not seen was spent in the host's queues. */
-  #timeSpent({ elapsedMs, cpuMs, timing }: FinishedRequest): readonly TimeSpent[] {
+  #timeSpent({ elapsedMs, cpuMs, timing, ended }: FinishedRequest): readonly TimeSpent[] {
     const own = [this.#node];
     const coordinator = timing.forwardedTo === undefined ? own : [nodeOf(timing.forwardedTo)];
     const hostQueueMs = Math.max(0, elapsedMs - cpuMs - totalMsOf(timing));
@@ -111,6 +117,8 @@ export class SlowRequests {
       { cause: "forward", ms: timing.forwardMs, nodes: coordinator },
       { cause: "prepare", ms: timing.prepareMs, nodes: coordinator },
       { cause: "hold", ms: timing.holdMs, nodes: coordinator },
+      { cause: "callback", ms: ended?.callbackMs ?? 0, nodes: [] },
+      { cause: "contention", ms: ended?.contentionMs ?? 0, nodes: [] },
     ];
     const rounded = parts.map((part) => ({ ...part, ms: roundMs(part.ms) }));
     return largestFirst(rounded, ({ ms }) => ms).filter(({ ms }) => ms > 0);

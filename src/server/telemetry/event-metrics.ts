@@ -8,6 +8,7 @@ import type { MemberState } from "../../core/cluster/membership/messages.ts";
 import { ATTEMPT_RESULTS } from "../../core/protocol/events.ts";
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
+import { wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { BucketLabels } from "./bucket-labels.ts";
 import type { MetricRegistry } from "./registry.ts";
@@ -59,7 +60,8 @@ export class EventMetrics {
 function requests(registry: MetricRegistry): Handlers {
   const finished = registry.counter(
     "gramme_requests_total",
-    "Completed requests; a forwarded request counts on both nodes",
+    "Completed requests; a forwarded request counts on both nodes, and a conflict that is " +
+      "retried has the outcome retried",
     "operation",
     "outcome",
     "bucket",
@@ -82,12 +84,26 @@ function requests(registry: MetricRegistry): Handlers {
     "peer",
     "phase",
   );
+  const transactionDurations = registry.histogram(
+    "gramme_transaction_duration_seconds",
+    "Time of whole transactions and updates, including their reruns and waits",
+    "bucket",
+  );
+  const reruns = registry.counter(
+    "gramme_transaction_reruns_total",
+    "Times that the callback of a transaction or update has run again after a conflict",
+    "bucket",
+  );
   return {
-    "request-finished": ({ operation, key, outcome, elapsedMs, needed, replicaCount: of }) => {
+    "request-finished": (event) => {
+      const { operation, key, outcome, elapsedMs, needed, replicaCount: of, ended } = event;
       const bucket = buckets.of(key);
       finished.add(1, operation, outcome, bucket);
       // Requests that were rejected on admission would skew the latency.
       if (of > 0) durations.observe(elapsedMs, operation, consistencyLabel(needed, of), bucket);
+      if (ended === undefined || event.isForwarded) return;
+      transactionDurations.observe(wholeMsOf(elapsedMs, ended), bucket);
+      reruns.add(ended.reruns, bucket);
     },
     "replica-responded": ({ peer, phase, elapsedMs }) => replicas.observe(elapsedMs, peer, phase),
   };

@@ -37,6 +37,7 @@ const EVENTS: readonly NodeEvent[] = [
     replicaCount: 3,
     key: KEY,
     isForwarded: false,
+    ended: { reruns: 1, isLastRun: false, callbackMs: 3, contentionMs: 4 },
     traceparent: "",
   },
   { kind: "attempt-ended", result: "conflict", scopes: 3 },

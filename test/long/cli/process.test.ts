@@ -122,7 +122,10 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
   });
   assert.match(top.stdout, /"writesPerSecond":[1-9]\d*,"failedPerSecond":[1-9]/);
   const once = await gramme(["top", "--node", at(port), "--timeout", "5000", "--count", "1"]);
-  assert.match(once.stdout, /^NODE +READS.*\nn0 +0 +0 +0 +- +- +0 +\d+ % +[\d.]+ MiB +20 +0\n\n/);
+  assert.match(
+    once.stdout,
+    /^NODE +READS.*\nn0 +0 +0 +0 +- +- +0 +0 +- +0 +\d+ % +[\d.]+ MiB +20 +0\n\n/,
+  );
   await node.stop();
 });
 

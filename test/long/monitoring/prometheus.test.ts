@@ -132,6 +132,7 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
       await db.put(`${i}`, "value");
       await db.get(`${i}`);
     }
+    await db.bucket<number>("stock").update("sold", (count = 0) => count + 1);
   }
 
   before(async () => {

@@ -4,12 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { context, SpanStatusCode, trace } from "@opentelemetry/api";
+import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import {
   TracerProvider,
   InMemorySpanExporter,
-  type ReadableSpan,
   SimpleSpanProcessor,
 } from "@opentelemetry/sdk-trace";
 import { connect, text } from "gramme";
@@ -55,7 +54,32 @@ test("tracing: the active span propagates to the receiving node and on to the ow
       for (const key of "abcd") tx.in(accounts).put(key, "1");
     }),
   );
-  const [{ attributes }, ...others] = spans.getFinishedSpans() as [ReadableSpan, ...ReadableSpan[]];
+  const [batch, whole, ...others] = spans.getFinishedSpans();
+  const { attributes, parentSpanContext } = batch!;
+  assert.equal(parentSpanContext?.spanId, whole!.spanContext().spanId);
   assert.deepEqual([attributes["gramme.scopes"], attributes["gramme.hold_ms"], others], [4, 0, []]);
   assert.ok(Number(attributes["gramme.prepare_ms"]) > 0);
+
+  spans.reset();
+  await trace.getTracer("shop").startActiveSpan("conflict", async () => {
+    let runs = 0;
+    await accounts.transaction(async (tx) => {
+      await tx.get("a");
+      if (runs++ === 0) await tx.outside(() => accounts.put("a", "2"));
+      tx.put("a", "3");
+    });
+    await assert.rejects(accounts.update("a", () => undefined));
+  });
+  const calls = spans.getFinishedSpans().filter(({ kind }) => kind === SpanKind.CLIENT);
+  assert.deepEqual(
+    calls.map((span) => [span.name, span.attributes["gramme.reruns"], span.status.code]),
+    [
+      ["gramme transaction", 1, SpanStatusCode.UNSET],
+      ["gramme update", 0, SpanStatusCode.ERROR],
+    ],
+  );
+  const errors = spans
+    .getFinishedSpans()
+    .filter(({ status }) => status.code === SpanStatusCode.ERROR);
+  assert.deepEqual(errors, [calls[1]]);
 });

@@ -36,6 +36,10 @@ function combine(processes: readonly NodeStatus[]): NodeStatus {
   const { requests, memory, clients, log, damagedKeys } = total;
   const { tombstones, blocked, collected, collectedPerSecond } = total.tombstones;
   const oldest = worst(({ repair }) => repair.oldestVerifiedMs).repair;
+  const histogram = (name: "durations" | "transactionDurations"): number[] =>
+    first.requests[name].map((_, bucket) =>
+      addUp(processes.map((status) => status.requests[name][bucket]!)),
+    );
   return {
     ...first,
     ...mapCounters((name) => total[name]),
@@ -43,9 +47,8 @@ function combine(processes: readonly NodeStatus[]): NodeStatus {
     damagedKeys,
     requests: {
       ...requests,
-      durations: first.requests.durations.map((_, bucket) =>
-        addUp(processes.map((status) => status.requests.durations[bucket]!)),
-      ),
+      durations: histogram("durations"),
+      transactionDurations: histogram("transactionDurations"),
     },
     log,
     grouped: total.grouped,

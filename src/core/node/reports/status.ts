@@ -39,6 +39,10 @@ export interface RequestsStatus {
    * buckets are not cumulative, and the last one counts all slower requests.
    */
   readonly durations: readonly Count[];
+  /** The same histogram for whole transactions and updates, including their reruns and waits. */
+  readonly transactionDurations: readonly Count[];
+  /** How often their callbacks have run again after a conflict. */
+  readonly reruns: Count;
 }
 
 export interface TransferStatus {

@@ -53,6 +53,8 @@ export interface SlowRequest extends KeyName {
   readonly operation: string;
   /** The number of slots and groups of a transaction across partitions, and otherwise 0. */
   readonly scopes: Count;
+  /** How often the callback of a transaction or an update has run again, and otherwise 0. */
+  readonly reruns: Count;
   readonly outcome: string;
   /** @minValue 0 */
   readonly elapsedMs: number;
@@ -96,6 +98,8 @@ export const TIME_CAUSES = [
   "forward",
   "prepare",
   "hold",
+  "callback",
+  "contention",
 ] as const;
 
 /** The longest list that a member reports. */
@@ -143,8 +147,9 @@ export function formatTimeSpent(spent: readonly TimeSpent[]): string {
 }
 
 /** Returns the text that follows the name of a slow request's operation. */
-export function formatScopes(scopes: number): string {
-  return scopes === 0 ? "" : ` across ${scopes} scopes`;
+export function formatExtent(scopes: number, reruns: number): string {
+  const across = scopes === 0 ? "" : ` across ${scopes} scopes`;
+  return reruns === 0 ? across : `${across} with ${reruns} ${reruns === 1 ? "rerun" : "reruns"}`;
 }
 
 /** Returns the parameters of `top.report`. A sum over members needs more than their first keys. */

@@ -109,6 +109,8 @@ const RequestsStatus = v.object({
   readLatency: LatencyTotal,
   writeLatency: LatencyTotal,
   durations: rules.list(rules.COUNT),
+  transactionDurations: rules.list(rules.COUNT),
+  reruns: rules.COUNT,
 });
 
 const MemoryStatus = v.object({
@@ -506,7 +508,7 @@ const RequestClient = v.object({
 });
 
 const TimeSpent = v.object({
-  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold"]),
+  cause: v.picklist(["queue", "cpu", "script", "disk", "replica", "forward", "prepare", "hold", "callback", "contention"]),
   ms: v.pipe(v.number(), v.minValue(0)),
   nodes: rules.NODE_IDS,
 });
@@ -519,6 +521,7 @@ const SlowRequest = v.object({
   client: RequestClient,
   operation: v.string(),
   scopes: rules.COUNT,
+  reruns: rules.COUNT,
   outcome: v.string(),
   elapsedMs: v.pipe(v.number(), v.minValue(0)),
   spent: rules.list(TimeSpent),
