@@ -16,8 +16,14 @@ export const FILLED_COUNTS = {
 
 /**
  * The value of each job is its first key part, or for the ordered ones `ada 3`, `ada 1`, `ada 2`.
+ * `admin` sets the tenant limit, which a declaration cannot do once the queue exists.
  */
-export async function fillQueue(db: Store, name: string, group?: string): Promise<Queue<string>> {
+export async function fillQueue(
+  db: Store,
+  name: string,
+  group?: string,
+  admin: Store = db,
+): Promise<Queue<string>> {
   const place = group === undefined ? db : db.group(group);
   const queue = place.queue<string>(name);
   await queue.enqueue(["dead", 1], "dead");
@@ -27,7 +33,7 @@ export async function fillQueue(db: Store, name: string, group?: string): Promis
   // This is what a worker leaves behind when its process ends.
   const running = { state: "running", at: Date.now() + 1_000, claim: "c" } as const;
   await storeJobs(db, name, [[["running", 1], { ...running, isStarted: true, value: "running" }]]);
-  await db.bucket(name).configure({ tenantLimit: 1 });
+  await admin.bucket(name).configure({ tenantLimit: 1 });
   await eventually("the limit", async () =>
     assert.equal(db.bucket(name).settings()?.tenantLimit, 1),
   );

@@ -3,7 +3,6 @@
  * only if its tenant's list has an entry for it, and a worker removes each entry that has no job. A
  * list is therefore restored after all jobs, keeps the entries of newer jobs, and gets a trigger.
  */
-import { internalKey, orderEntryOf, triggerItem } from "../../client/api/queues/job-writes.ts";
 import { decodeRecord, isInternalKey } from "../../core/commands/job-record.ts";
 import { callOf } from "../../core/commands/command.ts";
 import {
@@ -14,6 +13,7 @@ import {
 import { TENANT_LIMIT_MAX } from "../../core/model/buckets/catalogue.ts";
 import { isQueue } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
+import { internalKey, orderEntryOf, triggerItem } from "../../core/protocol/enqueue-items.ts";
 import type { KeyClient } from "./key-client.ts";
 import { contentOf, restoreThroughCommitLog } from "./restore-linearizable.ts";
 import type { KeyRestoreResult } from "./restore-tally.ts";

@@ -46,8 +46,8 @@ function defineCreate(command: Command): void {
   fileFlags(command.argument("<name>", "token name", parseName))
     .requiredOption(
       "--allow <grant...>",
-      'grant, such as "read carts/*", "write carts/user:7:*", "queue mails", ' +
-        '"monitor" or "admin"; repeatable',
+      'grant, such as "read carts/*", "write carts/user:7:*", "declare carts", "group shop", ' +
+        '"queue mails", "enqueue mails", "monitor" or "admin"; repeatable',
       grants,
     )
     .addOption(ttlOption("validity period, such as 90d (default: no expiry)"))

@@ -203,7 +203,7 @@ function catalogueChangesOf(admin: AdminBackend): CatalogueChanges {
     (loaded ??= import("./catalogue-client.ts").then((code) => new code.CatalogueClient(admin)));
   return {
     change: async (...change) => (await client()).change(...change),
-    declare: async (bucket, settings) => (await client()).declare(bucket, settings),
+    declare: async (...declaration) => (await client()).declare(...declaration),
   };
 }
 

@@ -87,17 +87,26 @@ export class CatalogueClient {
    * has other settings or live keys. If it has these settings already, this does nothing and needs
    * no grant.
    */
-  async declare(bucket: string, settings: BucketSettings): Promise<BucketSettings> {
+  async declare(
+    bucket: string,
+    settings: BucketSettings,
+    client?: RequestClient,
+  ): Promise<BucketSettings> {
     const check = (): void => {
       const problem = this.#backend.layout().catalogue.checkDeclaration(bucket, settings);
       if (problem !== undefined) throw refusedDeclaration(problem);
     };
     check();
-    return this.#change({ bucket, change: settings, ifEmpty: true }).catch((error: unknown) => {
-      // Another client may have declared the bucket first.
-      check();
-      throw error;
-    });
+    for (const retries = new CallRetries(this.#backend); ;) {
+      try {
+        return await this.#change({ bucket, change: settings, ifEmpty: true }, client);
+      } catch (error) {
+        // Another client may have declared the bucket first.
+        check();
+        // A node runs only a few declarations of a token at once.
+        if (!GrammeError.is(error, "OVERLOADED") || !(await retries.wait())) throw error;
+      }
+    }
   }
 
   async #change(

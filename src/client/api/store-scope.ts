@@ -13,7 +13,7 @@ export interface StoreScope extends CallScope {
   /** Absent in a Kademlia client or a simulation, which cannot read journals. */
   readonly journals?: Pick<ChangesSource<unknown>, "rows" | "feeds" | "sharing"> | undefined;
   /** Absent in a Kademlia client or a simulation, which cannot change bucket settings. */
-  readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
+  readonly catalogue?: Pick<CatalogueClient, "change" | "declare"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */
   readonly admin?: AdminBackend | undefined;
   /** The buckets in which a read has returned a version, and a value with unknown fields. */

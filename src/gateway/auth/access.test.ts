@@ -23,12 +23,31 @@ import { TokenFile, TokenFileError, writeTokens } from "../../net/auth/token-fil
 import { TokenAccess } from "../../net/auth/token-access.ts";
 
 test("grants: valid grants round-trip and invalid ones are rejected", () => {
-  for (const scope of ["read *", "write carts/*", "read carts/user:7*", "monitor", "admin"]) {
+  const named = [
+    "queue a",
+    "enqueue a",
+    "declare a",
+    "declare a-*",
+    "declare *",
+    "group a",
+    "group *",
+  ];
+  for (const scope of [
+    "read *",
+    "write carts/*",
+    "read carts/user:7*",
+    "monitor",
+    "admin",
+    ...named,
+  ]) {
     const grant = parseGrant(scope);
     assert.ok(!("problem" in grant), scope);
     assert.equal(formatGrant(grant), scope);
   }
   for (const scope of ["", "read", "read carts", "write carts/*x", "delete *", "admin *"]) {
+    assert.ok("problem" in parseGrant(scope), scope);
+  }
+  for (const scope of ["queue *", "enqueue a*", "declare a/*", "declare ", "group a*b"]) {
     assert.ok("problem" in parseGrant(scope), scope);
   }
 });

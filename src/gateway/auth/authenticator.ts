@@ -9,7 +9,8 @@
 import { ExpectedError } from "../../core/base/expected-error.ts";
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import { formatGrant } from "../../net/auth/grant.ts";
+import type { BucketSettings } from "../../core/model/buckets/catalogue.ts";
+import { type BucketChange, formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/store-scope.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
@@ -129,18 +130,7 @@ function guardFor(access: TokenAccess): ScopeGuard {
     client: scope.client && { ...scope.client, token: access.tokenName },
     backend: new AuthorizedBackend(scope.backend, access),
     pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
-    catalogue: scope.catalogue && {
-      change: async (bucket, change, client) => {
-        const catalogue = scope.backend.layout?.()?.catalogue;
-        // Any token may declare what a bucket has already. Nothing is proposed.
-        if (!access.allows("admin") && catalogue?.satisfies(bucket, change) === true) {
-          assertWithinRate(access);
-          return { ...catalogue.get(bucket) };
-        }
-        throwRejection(access.checkBucketChange({ bucket, change }));
-        return scope.catalogue!.change(bucket, change, client);
-      },
-    },
+    catalogue: scope.catalogue && authorizedCatalogue(scope, access),
     journals: scope.journals && {
       rows: new AuthorizedRows(scope.journals.rows, access),
       feeds: {
@@ -159,4 +149,25 @@ function guardFor(access: TokenAccess): ScopeGuard {
       },
     },
   });
+}
+
+function authorizedCatalogue(scope: StoreScope, access: TokenAccess): StoreScope["catalogue"] {
+  const run = async (request: BucketChange, send: () => Promise<BucketSettings>) => {
+    const { catalogue } = scope.admin!.layout();
+    // Any token may declare what a bucket has already. Nothing is proposed.
+    if (!access.allows("admin") && catalogue.satisfies(request.bucket, request.change)) {
+      assertWithinRate(access);
+      return { ...catalogue.get(request.bucket) };
+    }
+    throwRejection(access.checkBucketChange(request, catalogue));
+    return send();
+  };
+  return {
+    change: (bucket, change, client) =>
+      run({ bucket, change }, () => scope.catalogue!.change(bucket, change, client)),
+    declare: (bucket, change, client) =>
+      run({ bucket, change, ifEmpty: true }, () =>
+        scope.catalogue!.declare(bucket, change, client),
+      ),
+  };
 }

@@ -30,7 +30,7 @@ export class AuthorizedBackend implements RequestBackend {
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback, client?: RequestClient): number {
-    const rejection = this.#access.checkRequest(request);
+    const rejection = this.#access.checkRequest(request, this.layout()?.catalogue);
     if (rejection === undefined) return this.#backend.submit(request, settle, client);
     queueMicrotask(() => settle({ ...rejection, isFinal: true }));
     return REJECTED_ID;

@@ -35,7 +35,9 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "token",
     name: "changeBucketSettings",
-    description: "Changes the settings of a bucket. It needs the admin grant if any of them differ",
+    description:
+      "Changes the settings of a bucket. It needs the admin grant if any of them differ, " +
+      "or the declare grant to add indexes",
     parameters: [BUCKET, PATH_ENCODING],
     requestBody: {
       type: JSON_TYPE,

@@ -5,7 +5,11 @@
  *     write carts/user:7:*     put, delete and mutate plain keys with this prefix
  *     read orders/["ada"]      read the tuple keys that start with these whole parts
  *     read *                   read in every bucket
- *     queue mails              read and write the bucket mails, and declare it as a queue
+ *     declare carts            declare the bucket or queue carts, and add indexes to it
+ *     group shop               declare buckets in the group shop
+ *     declare shop-*           like `group shop-*`, this covers all names with the prefix
+ *     enqueue mails            add jobs to the queue mails
+ *     queue mails              read, write and declare the bucket mails
  *     monitor                  read status and metrics
  *     admin                    monitor, and manage the layout, hints and repair
  *
@@ -15,10 +19,10 @@
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import {
   type BucketSettingsChange,
-  type MoveFailure,
   CONSUMERS_BUCKET,
+  KIND_SETTINGS,
 } from "../../core/model/buckets/catalogue.ts";
-import { QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
+import { QUEUE_INDEX } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/keys/key.ts";
 import {
   checkTuple,
@@ -30,12 +34,21 @@ import {
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import { partFromJson, partToJson } from "./tuple-part-json.ts";
 
-export const PERMISSIONS = ["read", "write", "monitor", "admin", "queue"] as const;
+export const PERMISSIONS = [
+  "read",
+  "write",
+  "monitor",
+  "admin",
+  "queue",
+  "enqueue",
+  "declare",
+  "group",
+] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
   readonly permission: Permission;
-  /** The keys that the grant covers. See `isSelected`. */
+  /** The keys that the grant covers (see `isSelected`). A group is written like a bucket. */
   readonly prefix: string;
 }
 
@@ -51,14 +64,19 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
   transaction: [],
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
-const QUEUE_GRANT_PATTERN = /^queue ([A-Za-z0-9._-]{1,64})$/;
+const NAME_GRANT_PATTERN = /^(queue|enqueue|declare|group) ([A-Za-z0-9._-]{1,64})$/;
+const NAMES_GRANT_PATTERN = /^(declare|group) ([A-Za-z0-9._-]{0,64})\*$/;
 const TUPLE_GRANT_PATTERN = /^(read|write) ([A-Za-z0-9._-]{1,64})\/(\[.*\])$/s;
+/** The settings that the grant `declare` can give to a new bucket or queue. */
+const DECLARABLE: ReadonlySet<string> = new Set([...KIND_SETTINGS, "group", "tenantLimit"]);
 
 /** Returns the grant, or a description of the syntax error. */
 export function parseGrant(scope: string): Grant | { readonly problem: string } {
   if (scope === "monitor" || scope === "admin") return { permission: scope, prefix: "" };
-  const queue = QUEUE_GRANT_PATTERN.exec(scope)?.[1];
-  if (queue !== undefined) return { permission: "queue", prefix: `${queue}/` };
+  const named = NAME_GRANT_PATTERN.exec(scope);
+  if (named !== null) return { permission: named[1] as Permission, prefix: `${named[2]}/` };
+  const names = NAMES_GRANT_PATTERN.exec(scope);
+  if (names !== null) return { permission: names[1] as Permission, prefix: names[2]! };
   const match = GRANT_PATTERN.exec(scope);
   if (match !== null) {
     const [, permission, prefix = ""] = match;
@@ -75,7 +93,7 @@ export function parseGrant(scope: string): Grant | { readonly problem: string } 
   }
   const known =
     `"read *", "write carts/user:7:*", 'read orders/["ada"]', ` +
-    `"queue mails", "monitor" or "admin"`;
+    `"declare shop-*", "group shop", "queue mails", "enqueue mails", "monitor" or "admin"`;
   return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 
@@ -90,7 +108,9 @@ function parseParts(text: string): readonly unknown[] {
 
 export function formatGrant({ permission, prefix }: Grant): string {
   if (permission === "monitor" || permission === "admin") return permission;
-  if (permission === "queue") return `queue ${bucketOf(prefix)}`;
+  if (permission !== "read" && permission !== "write") {
+    return `${permission} ${prefix.endsWith("/") ? bucketOf(prefix) : `${prefix}*`}`;
+  }
   if (kindOf(prefix) !== "tuple") return `${permission} ${fromBinary(prefix)}*`;
   const parts = JSON.stringify(tupleOf(prefix as Key).map(partToJson));
   return `${permission} ${bucketOf(prefix)}/${parts}`;
@@ -110,7 +130,10 @@ export function allows(grants: readonly Grant[], permission: Permission, prefix:
 /** Whether a grant has the permission for its own prefix. */
 export function includes({ permission: granted }: Grant, permission: Permission): boolean {
   if (granted === permission) return true;
-  return granted === "queue" && (permission === "read" || permission === "write");
+  return (
+    granted === "queue" &&
+    (permission === "read" || permission === "write" || permission === "declare")
+  );
 }
 
 /** A request to change the settings of a bucket. See `withBucketSettings` for `ifEmpty`. */
@@ -121,15 +144,20 @@ export interface BucketChange {
 }
 
 /**
- * Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. Each
- * change costs the cluster a new layout, so the grant cannot undo one. Nor can it repeat a move
- * whose `failure` its own writes may have caused.
+ * Returns the grants with which a token can make the change without `admin`, if there are any. Such
+ * a change only adds: `ifEmpty` keeps it from altering a bucket or queue that exists, and an index
+ * can be added at any time. The check needs no layout, so an outdated one cannot mislead it.
  */
-export function isQueueChange({ change, ifEmpty }: BucketChange, failure?: MoveFailure): boolean {
-  const isOnly = (allowed: BucketSettingsChange): boolean =>
-    JSON.stringify(change) === JSON.stringify(allowed);
-  if (typeof change.group !== "string")
-    return isOnly({ indexes: QUEUE_INDEXES, tenantLimit: change.tenantLimit });
-  if (failure?.reason === "has-keys" || failure?.reason === "slow") return false;
-  return ifEmpty === true && isOnly({ group: change.group });
+export function grantsToDeclare({ bucket, change, ifEmpty }: BucketChange): Grant[] | undefined {
+  const { indexes = {}, ...settings } = change;
+  const isDeclaration = Object.entries(settings).every(([name, value]) => {
+    if (value === undefined) return true;
+    return ifEmpty === true && DECLARABLE.has(name) && value !== null && value !== false;
+  });
+  if (!isDeclaration || indexes === null || Object.values(indexes).includes(null)) return undefined;
+  // Either of these would make the nodes refuse the writes of workers or consumers.
+  if (indexes[QUEUE_INDEX]?.unique === true || bucket === CONSUMERS_BUCKET) return undefined;
+  const grants: Grant[] = [{ permission: "declare", prefix: `${bucket}/` }];
+  if (change.group) grants.push({ permission: "group", prefix: `${change.group}/` });
+  return grants;
 }

@@ -4,11 +4,13 @@
  * in the audit log.
  */
 import {
+  type Catalogue,
   CONSUMERS_BUCKET,
   DEFAULT_BUCKET,
-  type MoveFailure,
 } from "../../core/model/buckets/catalogue.ts";
+import { isQueue } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
+import type { AtomicItem } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
@@ -22,18 +24,21 @@ import {
   type BucketChange,
   formatGrant,
   type Grant,
-  isQueueChange,
+  grantsToDeclare,
   type Permission,
   requiredPermissions,
 } from "./grant.ts";
+import type { MoveLimiter } from "./move-limiter.ts";
 import type { RateLimiter } from "./rate-limiter.ts";
 import type { Token } from "./token.ts";
 import type { CommandCall } from "../../core/commands/command.ts";
 import { commandOf } from "../../core/commands/table.ts";
+import { enqueueLengthAt } from "../../core/protocol/enqueue-items.ts";
 
 /** What the checks need of the token file. */
 interface TokenSource {
   readonly rateLimiter: RateLimiter;
+  readonly moveLimiter: MoveLimiter;
   revalidate(token: Token): Token | undefined;
   emit(event: AccessEvent): void;
 }
@@ -72,13 +77,19 @@ export class TokenAccess {
 
   /**
    * Checks all keys of a request. Each command of a run counts toward the rate limit. A run is
-   * refused as a whole, because a resend of it must have the same commands.
+   * refused as a whole, because a resend of it must have the same commands. The grant `enqueue`
+   * applies only to the queues of `catalogue`.
    */
-  checkRequest(request: ClientRequest): Failed | undefined {
+  checkRequest(request: ClientRequest, catalogue?: Catalogue): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid(request.operation);
     const { later } = request;
-    const all = later.length === 0 ? accessesOf(request) : [request, ...later].flatMap(accessesOf);
+    const mayEnqueue = (key: Key): boolean =>
+      allows(token.grants, "enqueue", key) && isQueue(catalogue?.of(key));
+    const all =
+      later.length === 0
+        ? accessesOf(request, mayEnqueue)
+        : [request, ...later].flatMap((each) => accessesOf(each, mayEnqueue));
     for (const { operation, key } of all) {
       const permission = requiredPermissions(operation).find((each) => {
         return !allows(token.grants, each, key);
@@ -120,17 +131,24 @@ export class TokenAccess {
     return this.#refuse(`does not have the ${grant} grant`, remedy, action, prefix);
   }
 
-  /** A change needs `admin` unless it declares a queue. `failure` is that of the last move. */
-  checkBucketChange(request: BucketChange, failure?: MoveFailure): Failed | undefined {
+  /** A change needs `admin` unless the token may declare it. */
+  checkBucketChange(request: BucketChange, catalogue: Catalogue): Failed | undefined {
     const action = "bucket.change";
-    if (this.allows("admin") || !isQueueChange(request, failure)) {
-      return this.checkPermission("admin", "", action);
+    const needed = this.allows("admin") ? undefined : grantsToDeclare(request);
+    if (needed === undefined) return this.checkPermission("admin", "", action);
+    const missing = needed.find(({ permission, prefix }) => !this.allows(permission, prefix));
+    if (missing === undefined) {
+      const { moveLimiter } = this.#file;
+      return (
+        this.checkRate() ??
+        moveLimiter.tryAcquire(this.tokenName, performance.now(), request, catalogue)
+      );
     }
-    const prefix = `${request.bucket}/`;
-    if (this.allows("queue", prefix)) return this.checkRate();
-    const remedy = "use a token created with --allow admin";
+    const grant = `"${formatGrant(missing)}"`;
+    const remedy = `use a token created with --allow ${grant}`;
     return (
-      this.checkToken() ?? this.#refuse("does not have the admin grant", remedy, action, prefix)
+      this.checkToken() ??
+      this.#refuse(`does not have the grant ${grant}`, remedy, action, `${request.bucket}/`)
     );
   }
 
@@ -164,11 +182,17 @@ export class TokenAccess {
 
   #refuse(problem: string, remedy: string, action: string | undefined, path: string): Failed {
     this.recordRefusal(problem, action, path);
-    // A queue's first requests come before its declaration, so the catalogue cannot tell.
-    const bucket = bucketIn(path) ?? DEFAULT_BUCKET;
-    const mayBeQueue = bucket !== DEFAULT_BUCKET && bucket !== CONSUMERS_BUCKET;
-    const forQueue = mayBeQueue ? ` (a queue needs "queue ${bucket}")` : "";
-    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${remedy}${forQueue}`);
+    const hint = this.#queueHint(bucketIn(path) ?? DEFAULT_BUCKET);
+    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${remedy}${hint}`);
+  }
+
+  /** A queue's first requests come before its declaration, so the catalogue cannot tell. */
+  #queueHint(bucket: string): string {
+    if (bucket === DEFAULT_BUCKET || bucket === CONSUMERS_BUCKET) return "";
+    if (this.allows("queue", `${bucket}/`)) return "";
+    return this.allows("enqueue", `${bucket}/`)
+      ? ` ("enqueue ${bucket}" only adds jobs, and only once the queue has been declared)`
+      : ` (a queue needs "queue ${bucket}")`;
   }
 }
 
@@ -176,25 +200,38 @@ function bucketIn(path: string): string | undefined {
   return /^[\w.-]{1,64}(?=[,#]?\/)/.exec(path)?.[0];
 }
 
-/** A check needs the permission of a get, because a conflict returns the key's value. */
-function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "operation" | "key">[] {
+/**
+ * Returns what needs the grants `read` and `write`, which an allowed enqueue does not. A check
+ * needs the permission of a get, because a conflict returns the key's value.
+ */
+function accessesOf(
+  request: ClientRequest,
+  mayEnqueue: (key: Key) => boolean,
+): readonly Pick<ClientRequest, "operation" | "key">[] {
   if (request.operation === "mutate") {
+    if (mayEnqueue(request.key) && enqueueLengthAt([request as AtomicItem], 0) > 0) return [];
     return [{ operation: accessOf(request.body), key: request.key }];
   }
   if (request.operation !== "batch") return [request];
   const batch = request.body;
+  const items: AtomicItem[] = [];
+  for (let at = 0; at < batch.items.length;) {
+    // The TTL of a batch would apply to a tenant's list.
+    const isAllowed = request.ttlMs === 0 && mayEnqueue(batch.items[at]!.key);
+    const length = isAllowed ? enqueueLengthAt(batch.items, at) : 0;
+    if (length === 0) items.push(batch.items[at]!);
+    at += length || 1;
+  }
   // The result of an index check can depend on any key of the bucket.
   const checks = batch.checks.map(({ key, index }) => {
     return { key: index === undefined ? key : (`${bucketOf(key)}/` as Key) };
   });
   const reads = [...checks, ...(batch.preview ? [batch.preview] : [])];
   // The turn of a claim that names keys delays their writers, as only a writer may.
-  const claimed = (batch.claim ?? []).map((key) => ({ operation: "put", key }) as const);
-  return [
-    ...batch.items,
-    ...claimed,
-    ...reads.map(({ key }) => ({ operation: "get", key }) as const),
-  ];
+  const claimed = (batch.claim ?? [])
+    .filter((key) => !mayEnqueue(key))
+    .map((key) => ({ operation: "put", key }) as const);
+  return [...items, ...claimed, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];
 }
 
 /** Returns the operation whose permissions a command requires. */

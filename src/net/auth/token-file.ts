@@ -21,6 +21,7 @@ import { type ReloadEvent, WatchedFiles } from "../fs/watched-files.ts";
 import type { AccessEvent } from "./access-events.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
+import { MoveLimiter } from "./move-limiter.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 import { type AccessOwner, TokenAccess } from "./token-access.ts";
 
@@ -38,6 +39,7 @@ export type TokenFileListener = (event: ReloadEvent | AccessEvent) => void;
 export class TokenFile {
   readonly emit: TokenFileListener;
   readonly rateLimiter: RateLimiter = new RateLimiter();
+  readonly moveLimiter: MoveLimiter = new MoveLimiter();
   readonly #file: WatchedFiles<ReadonlyMap<string, Token>>;
 
   /** Throws TokenFileError if the file is missing or invalid. */

@@ -411,14 +411,13 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #checkAdmin(access: TokenAccess, method: AdminMethod, params: object): Failed | undefined {
     if (method === "bucket.change") {
       const request = params as AdminParams<typeof method>;
-      const { failure } = this.#delegate.layout().catalogue.placementOf(request.bucket);
-      return access.checkBucketChange(request, failure);
+      return access.checkBucketChange(request, this.#delegate.layout().catalogue);
     }
-    // The declaration of a queue waits for its move.
-    const awaitsQueue =
+    // A declaration waits for its move.
+    const isOfDeclaration =
       method === "bucket.await" &&
-      access.allows("queue", `${(params as AdminParams<typeof method>).bucket}/`);
-    const permission = awaitsQueue ? undefined : adminPermission(method, params);
+      access.allows("declare", `${(params as AdminParams<typeof method>).bucket}/`);
+    const permission = isOfDeclaration ? undefined : adminPermission(method, params);
     const isCounted = permission !== "admin" && permission !== "monitor";
     return (
       (permission && access.checkPermission(permission, "", method)) ??
@@ -445,7 +444,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const denial =
       request.operation === "transaction"
         ? NO_TRANSACTIONS
-        : this.frames.access?.checkRequest(request);
+        : this.frames.access?.checkRequest(request, this.#delegate.layout().catalogue);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
     this.#delegate.handleRequest(request, this, request.id);
     this.#pauseWhenFull();

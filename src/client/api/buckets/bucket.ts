@@ -254,7 +254,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   /**
    * Adds these secondary indexes to the bucket. It resolves once they are built, with a handle for
    * each one whose queries know the types of its fields. Call it when your program starts. If the
-   * indexes exist already, it changes nothing and needs no `admin` grant.
+   * indexes exist already, it changes nothing and needs no `declare` grant.
    *
    * It never removes an index, changes its paths or turns `unique` off. Only a linearizable bucket
    * can have a unique index. If stored values prevent one, the call fails with `UNIQUE_VIOLATION`,

@@ -6,13 +6,14 @@ import {
   type JobRecord,
 } from "../../../core/commands/job-record.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
+import { putItem } from "../../../core/protocol/enqueue-items.ts";
 import { decodeWith } from "../../request/codec.ts";
 import { toUserKey } from "../../request/user-key.ts";
 import { startTransaction } from "../run-transaction.ts";
 import { Transaction } from "../transaction.ts";
 import { JobError } from "./job-error.ts";
 import { hasJobChanged, isOutage, type JobStore } from "./job-store.ts";
-import { deadKeyOf, type JobFields, type JobStep, putItem, stepItems } from "./job-writes.ts";
+import { deadKeyOf, type JobFields, type JobStep, stepItems } from "./job-writes.ts";
 import type { JobFailure, WorkOptions } from "./queue-contract.ts";
 
 export type WorkSettings = {

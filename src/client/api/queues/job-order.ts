@@ -4,17 +4,15 @@ import { inState } from "../../../core/commands/job-record.ts";
 import { READ_RANGE_SIGNATURE, REMOVE_PARTS_SIGNATURE } from "../../../core/commands/signatures.ts";
 import { TENANT_LIMIT_MAX } from "../../../core/model/buckets/catalogue.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
-import { sendCommand } from "../key-request.ts";
-import type { JobStore, StoredJob } from "./job-store.ts";
 import {
-  asRead,
-  deleteItem,
   entryItems,
   internalKey,
-  newId,
   orderEntryOf,
   putItem,
-} from "./job-writes.ts";
+} from "../../../core/protocol/enqueue-items.ts";
+import { sendCommand } from "../key-request.ts";
+import type { JobStore, StoredJob } from "./job-store.ts";
+import { asRead, deleteItem, newId } from "./job-writes.ts";
 
 interface ListStart {
   /** The names of the entries that were read, and whose jobs have ended. */

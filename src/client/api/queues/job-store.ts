@@ -17,6 +17,7 @@ import { AFTER_ALL, encodeEntry, entryAt, keyAt } from "../../../core/model/buck
 import { type Key, kindOf } from "../../../core/model/keys/key.ts";
 import { NUMBER, numberPartAt } from "../../../core/model/keys/tuple-part.ts";
 import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
+import { addItems, triggerItem } from "../../../core/protocol/enqueue-items.ts";
 import { IndexPage } from "../../../core/protocol/index-page.ts";
 import { clockOf } from "../../request/call.ts";
 import { wallMsOf } from "../../request/call-ids.ts";
@@ -33,14 +34,7 @@ import type { IndexSource } from "../indexes/index-contract.ts";
 import { readPage, selectionOf } from "../indexes/index-reader.ts";
 import { isTemporary } from "../named-consumer.ts";
 import { sendCommand } from "../key-request.ts";
-import {
-  addItems,
-  type JobFields,
-  type JobStep,
-  newId,
-  stepItems,
-  triggerItem,
-} from "./job-writes.ts";
+import { type JobFields, type JobStep, newId, stepItems } from "./job-writes.ts";
 
 export interface StoredJob {
   readonly key: Key;
@@ -173,7 +167,8 @@ export class JobStore {
       throw new GrammeError("KIND_MISMATCH", problem, { remedy: "Give the queue another name" });
     }
     const tenantLimit = this.#statedLimit === Infinity ? undefined : this.#statedLimit;
-    await catalogue!.change(access.name, { indexes: QUEUE_INDEXES, tenantLimit });
+    const settings = { indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
+    await catalogue!.declare(access.name, settings, access.scope.client);
     await backend.refreshLayout?.();
   }
 

@@ -9,35 +9,27 @@
  *
  * A tenant is the first part of a key. All keys of a tenant are in one partition.
  */
-import { hash32OfString } from "../../../core/base/hashes/hash.ts";
-import { binaryToBytes, bytesToBinary, utf8Encode } from "../../../core/base/utf8.ts";
+import { utf8Encode } from "../../../core/base/utf8.ts";
 import { callOf } from "../../../core/commands/command.ts";
 import {
   DEAD_SUFFIX,
-  inState,
   isInternalKey,
   type JobRecord,
-  RESERVED,
   RESERVED_PART,
   tenantOf,
 } from "../../../core/commands/job-record.ts";
 import {
   CLEAR_SIGNATURE,
   END_JOB_SIGNATURE,
-  ENQUEUE_SIGNATURE,
-  type NewJob,
-  REPLACE_SIGNATURE,
-  RPUSH_SIGNATURE,
   UPDATE_JOB_SIGNATURE,
 } from "../../../core/commands/signatures.ts";
-import { bucketOf, type Key, kindOf, userKeyOf } from "../../../core/model/keys/key.ts";
-import { encodePart } from "../../../core/model/keys/tuple.ts";
+import { type Key, userKeyOf } from "../../../core/model/keys/key.ts";
 import { type AtomicItem, commandItem } from "../../../core/protocol/atomic-batch.ts";
+import { ID_LENGTH } from "../../../core/protocol/enqueue-items.ts";
 import type { ClientClock } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey, toUserKey, type UserKey } from "../../request/user-key.ts";
 
-type InternalName = "order" | "trigger" | "schedule";
 export type JobFields = Partial<JobRecord>;
 
 /** A change of a job, which takes effect only if the job has the expected fields. */
@@ -55,7 +47,6 @@ export interface JobStep {
 const KEY_BYTES_MAX = 1_000;
 /** Every claim and renewal writes the value again, and adds fields to it. */
 const VALUE_BYTES_MAX = 8 * 2 ** 20;
-const ID_LENGTH = 20;
 
 /** Validates the key of a job. */
 export function jobKeyOf(queue: string, userKey: UserKey): Key {
@@ -68,10 +59,6 @@ export function jobKeyOf(queue: string, userKey: UserKey): Key {
   if (got <= KEY_BYTES_MAX) return key;
   const problem = `the key of a job has at most ${KEY_BYTES_MAX} encoded bytes, got ${got}`;
   throw new GrammeError("INVALID_ARGUMENT", problem);
-}
-
-export function internalKey(key: Key, name: InternalName): Key {
-  return (tenantOf(key) + RESERVED + encodePart(name)) as Key;
 }
 
 export function deadKeyOf(key: Key): Key {
@@ -92,43 +79,8 @@ export function checkValueSize(encoded: Uint8Array, key: Key): Uint8Array {
   throw new GrammeError("VALUE_TOO_LARGE", problem, { remedy, key, needed: VALUE_BYTES_MAX, got });
 }
 
-export function putItem(key: Key, record: JobRecord, ttlMs = Infinity): AtomicItem {
-  const value = utf8Encode(JSON.stringify(record));
-  return commandItem(key, callOf(REPLACE_SIGNATURE, { value, ttlMs }));
-}
-
 export function deleteItem(key: Key): AtomicItem {
   return commandItem(key, callOf(CLEAR_SIGNATURE, undefined));
-}
-
-/**
- * Returns the writes of an enqueue. If the job is merged into another one, its entry in the list
- * may match no job, and a worker removes it.
- */
-export function addItems(key: Key, job: Omit<NewJob, "tenant">): AtomicItem[] {
-  const add = commandItem(key, callOf(ENQUEUE_SIGNATURE, { ...job, tenant: tenantHashOf(key) }));
-  return job.entryId === undefined ? [add] : [add, ...entryItems(key, job.entryId)];
-}
-
-/** Returns the writes that append a job to the list of its tenant. */
-export function entryItems(key: Key, entryId: string): AtomicItem[] {
-  const entry = binaryToBytes(entryId + key.slice(tenantOf(key).length));
-  const append = commandItem(internalKey(key, "order"), callOf(RPUSH_SIGNATURE, [entry]));
-  return [append, triggerItem(key)];
-}
-
-/** Decodes an entry of the list that has this key. */
-export function orderEntryOf(list: Key, entry: Uint8Array): { entryId: string; key: Key } {
-  const text = bytesToBinary(entry);
-  return {
-    entryId: text.slice(0, ID_LENGTH),
-    key: (tenantOf(list) + text.slice(ID_LENGTH)) as Key,
-  };
-}
-
-/** Rule Q8: This write must go with every new entry of a tenant's list, and every freed place. */
-export function triggerItem(key: Key): AtomicItem {
-  return putItem(internalKey(key, "trigger"), inState({ tenant: tenantHashOf(key) }, "ready", 0));
 }
 
 /** Returns the writes of a step. With `isRequired`, a job that has changed refuses their batch. */
@@ -145,11 +97,6 @@ export function stepItems(step: JobStep, isRequired: boolean): AtomicItem[] {
 /** Returns the fields that every step of a worker changes at least one of, but no merge does. */
 export function asRead({ id, state, at, claim, entryId }: JobRecord): JobFields {
   return { id, state, at, claim, entryId };
-}
-
-export function tenantHashOf(key: Key): number | undefined {
-  if (kindOf(key) !== "tuple") return undefined;
-  return hash32OfString(tenantOf(key).slice(bucketOf(key).length), 0) >>> 0;
 }
 
 /** Returns 100 random bits. */

@@ -12,6 +12,7 @@ import { CANCEL_JOB_SIGNATURE, type NewJob } from "../../../core/commands/signat
 import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import { type AtomicItem, commandItem } from "../../../core/protocol/atomic-batch.ts";
+import { internalKey, putItem, triggerItem } from "../../../core/protocol/enqueue-items.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
 import { decodeWith } from "../../request/codec.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
@@ -27,12 +28,9 @@ import {
   checkValueSize,
   deadKeyOf,
   deleteItem,
-  internalKey,
   jobKeyOf,
   newId,
-  putItem,
   shownKeyOf,
-  triggerItem,
 } from "./job-writes.ts";
 import type {
   EnqueueOptions,

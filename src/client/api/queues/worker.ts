@@ -22,6 +22,7 @@ import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import { AFTER_ALL, entryAt } from "../../../core/model/buckets/index-entry.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
 import { encodePart } from "../../../core/model/keys/tuple.ts";
+import { putItem } from "../../../core/protocol/enqueue-items.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
@@ -50,7 +51,7 @@ import {
   type Listed,
   type StoredJob,
 } from "./job-store.ts";
-import { asRead, deleteItem, newId, putItem, stepItems } from "./job-writes.ts";
+import { asRead, deleteItem, newId, stepItems } from "./job-writes.ts";
 import type { Job, JobFailure, WorkOptions } from "./queue-contract.ts";
 import { QueueSignal } from "./queue-signal.ts";
 import { OUTAGE_PAUSE_MS, RunningJob } from "./running-job.ts";

@@ -458,12 +458,16 @@ export class Catalogue {
   /**
    * Returns an error message if a declaration would change a bucket that exists, because other
    * clients rely on it. A bucket without a stated kind or group exists if it has keys, which only a
-   * move detects.
+   * move detects. Indexes can always be added, and a queue exists once it has its index.
    */
   checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
-    const { kind, group } = this.get(bucket) ?? {};
-    if (bucket !== DEFAULT_BUCKET && kind === undefined && group === undefined) return undefined;
-    const difference = this.differenceFrom(bucket, change);
+    const { indexes: _, tenantLimit, ...ofBucket } = change;
+    const current = this.get(bucket) ?? {};
+    const exists = bucket === DEFAULT_BUCKET || (current.kind ?? current.group) !== undefined;
+    const difference = this.differenceFrom(bucket, {
+      ...(exists && ofBucket),
+      ...(isQueue(current) && { tenantLimit }),
+    });
     return difference && `bucket ${bucket} already exists ${difference}`;
   }
 
