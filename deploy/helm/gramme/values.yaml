@@ -46,7 +46,10 @@ auth:
   # is stored as NAME-token in the Secret RELEASE-auth, and keeps its value across upgrades. An empty
   # list revokes a token.
   tokens:
-    app: ["read *", "write *"]
+    app: ["read *", "write *", "declare *", "group *"]
+  # The serial numbers of a token's valid values, such as `app: [2, 1]` during a rotation. A new
+  # number gets a random value, and NAME-token has that of the first number. The default is [1].
+  serials: {}
   # A Secret with the keys `secret`, `tokens` and `admin-token`, which replaces the generated one.
   # Set it if you render the chart without access to the cluster, as Argo CD does. The
   # ServiceMonitor also needs the key `metrics-token`.

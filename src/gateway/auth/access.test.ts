@@ -183,6 +183,10 @@ test("token file: an error names the invalid field", (t) => {
       { a: { hash: "0".repeat(64), grants: [], expires: "soon" } },
       /invalid date in the field expires/,
     ],
+    [
+      { shop: { hash: "0".repeat(64), secondHash: "0", grants: [] } },
+      /secondHash of 64 hex digits/,
+    ],
   ];
   for (const [document, message] of fail) {
     writeFileSync(path, JSON.stringify(document));

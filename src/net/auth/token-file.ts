@@ -20,7 +20,7 @@ import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { type ReloadEvent, WatchedFiles } from "../fs/watched-files.ts";
 import type { AccessEvent } from "./access-events.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
-import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
+import { isTokenName, matchingHash, type Token, tokenName } from "./token.ts";
 import { MoveLimiter } from "./move-limiter.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 import { type AccessOwner, TokenAccess } from "./token-access.ts";
@@ -55,11 +55,12 @@ export class TokenFile {
     });
   }
 
-  /** Returns the token for a secret, or undefined if it is unknown or expired. */
+  /** Returns the token with the `hash` of this secret, or undefined if it is unknown or expired. */
   find(secret: string): Token | undefined {
     const token = this.#file.get(RELOAD_INTERVAL_MS).get(tokenName(secret) ?? "");
-    if (token === undefined || !matchesToken(token, secret)) return undefined;
-    return (token.expiresMs ?? Infinity) > Date.now() ? token : undefined;
+    const hash = token && matchingHash(token, secret);
+    if (token === undefined || hash === undefined) return undefined;
+    return (token.expiresMs ?? Infinity) > Date.now() ? { ...token, hash } : undefined;
   }
 
   /** The handshake calls this instead of the constructor, so clients do not load the checks. */
@@ -70,7 +71,7 @@ export class TokenFile {
   /** Returns the token with its current grants, or undefined if it has expired or was revoked. */
   revalidate({ name, hash }: Token): Token | undefined {
     const token = this.#file.get(RELOAD_INTERVAL_MS).get(name);
-    if (token?.hash !== hash) return undefined;
+    if (token === undefined || (token.hash !== hash && token.secondHash !== hash)) return undefined;
     return token.expiresMs === undefined || token.expiresMs > Date.now() ? token : undefined;
   }
 
@@ -88,7 +89,7 @@ export class TokenFile {
 
 function loginProblem(token: Token | undefined, secret: string): string {
   if (token === undefined) return secret === "" ? "it has no token" : "its token is unknown";
-  if (!matchesToken(token, secret)) return `its secret is not that of token ${token.name}`;
+  if (!matchingHash(token, secret)) return `its secret is not that of token ${token.name}`;
   const isExpired = (token.expiresMs ?? Infinity) <= Date.now();
   // Only Redis clients send a user name.
   return `token ${token.name} ${isExpired ? "has expired" : "does not match the user name"}`;
@@ -116,9 +117,12 @@ export function readTokensIfPresent(path: string): ReadonlyMap<string, Token> {
 /** Replaces the file atomically. Only the file's owner can read it. */
 export function writeTokens(path: string, tokens: Iterable<Token>): void {
   const document = Object.fromEntries(
-    [...tokens].map(({ name, hash, grants, expiresMs, rate, bucket }) => {
+    [...tokens].map(({ name, hash, secondHash, grants, expiresMs, rate, bucket }) => {
       const expires = expiresMs === undefined ? {} : { expires: new Date(expiresMs).toISOString() };
-      return [name, { hash, grants: grants.map(formatGrant), ...expires, rate, bucket }];
+      return [
+        name,
+        { hash, secondHash, grants: grants.map(formatGrant), ...expires, rate, bucket },
+      ];
     }),
   );
   const next = `${path}.next`;
@@ -184,13 +188,14 @@ function parseToken(path: string, name: string, entry: unknown): Token {
     return fail("is not a valid token name: use 1 to 64 letters, digits, dots and hyphens");
   }
   if (typeof entry !== "object" || entry === null) return fail("must be an object");
-  const { hash, grants, expires, rate, bucket, ...others } = entry as {
+  const { hash, secondHash, grants, expires, rate, bucket, ...others } = entry as {
     readonly [field: string]: unknown;
   };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) return fail(`has an unknown field ${unknown}`);
-  if (typeof hash !== "string" || !HASH.test(hash)) {
-    return fail("must have a hash of 64 hex digits");
+  if (!isHash(hash)) return fail("must have a hash of 64 hex digits");
+  if (secondHash !== undefined && !isHash(secondHash)) {
+    return fail("must have a secondHash of 64 hex digits, or none");
   }
   if (!Array.isArray(grants)) return fail("must have a list of grants");
   const read = grants.map((scope): Grant => {
@@ -201,11 +206,16 @@ function parseToken(path: string, name: string, entry: unknown): Token {
   if (Number.isNaN(expiresMs)) return fail("has an invalid date in the field expires");
   const isBucket = typeof bucket === "string" && checkKey(bucket, "any") === undefined;
   if (bucket !== undefined && !isBucket) return fail("has an invalid name in the field bucket");
-  const token = { name, hash, grants: read, expiresMs, ...(isBucket && { bucket }) };
+  const optional = { ...(secondHash && { secondHash }), ...(isBucket && { bucket }) };
+  const token = { name, hash, grants: read, expiresMs, ...optional };
   if (rate === undefined) return token;
   return typeof rate === "number" && rate >= 1
     ? { ...token, rate }
     : fail("must have a rate of at least 1");
+}
+
+function isHash(value: unknown): value is string {
+  return typeof value === "string" && HASH.test(value);
 }
 
 function unreadableError(path: string, error: unknown): TokenFileError {

@@ -17,6 +17,11 @@ export interface Token {
   readonly name: string;
   /** SHA-256 of the whole token string, in hex. */
   readonly hash: string;
+  /**
+   * The hash of a second valid token string, during a rotation. Both have one name, so a node
+   * recognizes a call that a client resends with the other one.
+   */
+  readonly secondHash?: string;
   readonly grants: readonly Grant[];
   /** Expiry as Unix time in milliseconds, or undefined if the token never expires. */
   readonly expiresMs: number | undefined;
@@ -48,9 +53,10 @@ export function callerOf(name: string): number {
   return nodeCrypto().createHash("sha256").update(name).digest().readUIntBE(0, 6);
 }
 
-export function matchesToken(token: Token, secret: string): boolean {
-  return nodeCrypto().timingSafeEqual(
-    Buffer.from(token.hash, "hex"),
-    Buffer.from(hashToken(secret), "hex"),
-  );
+/** Returns the hash of the token that belongs to this token string, if it has one. */
+export function matchingHash({ hash, secondHash }: Token, secret: string): string | undefined {
+  const presented = Buffer.from(hashToken(secret), "hex");
+  return [hash, secondHash].find((each) => {
+    return each !== undefined && nodeCrypto().timingSafeEqual(Buffer.from(each, "hex"), presented);
+  });
 }

@@ -7,6 +7,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
@@ -14,13 +15,16 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connect } from "node:tls";
+import { connect as connectClient } from "gramme";
 import { parse, parseAllDocuments } from "yaml";
-import { formatGrant, parseGrant } from "#src/net/auth/grant.ts";
+import { formatGrant, parseGrant, PERMISSIONS } from "#src/net/auth/grant.ts";
 import { TokenFile } from "#src/net/auth/token-file.ts";
-import { grammeJson, RunningProcess } from "../../support/clusters/cli.ts";
+import { grammeJson, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 import { helmProgram } from "../../support/programs.ts";
+import { checkApplicationToken } from "./application.ts";
 import { gramme, run } from "./command.ts";
 import { type CertificateSpec, FakeIssuer } from "./fake-issuer.ts";
 
@@ -185,7 +189,7 @@ test("chart: a node accepts the generated tokens", helm, async (t) => {
   for (const [name, grants] of Object.entries({
     admin: ["admin", "read *", "write *"],
     metrics: ["monitor"],
-    app: ["read *", "write *"],
+    app: ["read *", "write *", "declare *", "group *"],
     reports: ["read carts/*"],
   })) {
     assert.deepEqual(file.find(secret[`${name}-token`]!)?.grants.map(formatGrant), grants);
@@ -198,8 +202,9 @@ test("chart: the schema accepts the same grants as a node", () => {
     schema.properties.auth.properties.tokens.additionalProperties.items.pattern,
   );
   const scopes = ["", " *", " a", " a*", " a/", " a/*", " a/b:7*", " a/*b*", " /*", " a b/*"];
-  for (const permission of ["read", "write", "monitor", "admin", "delete"]) {
-    for (const scope of [...scopes, ` ${"a".repeat(64)}/*`, ` ${"a".repeat(65)}/*`]) {
+  const long = [64, 65].flatMap((n) => ["", "*", "/*"].map((end) => ` ${"a".repeat(n)}${end}`));
+  for (const permission of [...PERMISSIONS, "delete"]) {
+    for (const scope of [...scopes, ...long]) {
       const grant = permission + scope;
       assert.equal(pattern.test(grant), !("problem" in parseGrant(grant)), grant);
     }
@@ -209,13 +214,18 @@ test("chart: the schema accepts the same grants as a node", () => {
 test("chart: an upgrade revokes and rotates tokens, and keeps the others", helm, async (t) => {
   const installed = await render(ALL_FEATURES);
   const before = new Mounts(t, installed).secret;
-  const { "metrics-token": _, ...data } = find(installed, "Secret", "gramme-auth").data;
+  const old = [find(installed, "Secret", "gramme-auth")];
   const revoke = '--set-json=auth.tokens={"app":[],"reports":[]}';
-  const upgraded = await createUpgrader(t)([{ kind: "Secret", data }], ALL_FEATURES, revoke);
-  const { root, secret } = new Mounts(t, upgraded);
+  const rotate = "--set=auth.serials.metrics={2}";
+  const { root, secret } = new Mounts(
+    t,
+    await createUpgrader(t)(old, ALL_FEATURES, revoke, rotate),
+  );
   assert.deepEqual(Object.keys(secret).sort(), [
     "admin-token",
+    "admin-token.1",
     "metrics-token",
+    "metrics-token.2",
     "secret",
     "tokens",
   ]);
@@ -226,6 +236,57 @@ test("chart: an upgrade revokes and rotates tokens, and keeps the others", helm,
     ["admin"],
   );
   assert.equal(file.find(secret["metrics-token"]!)?.name, "metrics");
+});
+
+test("chart: the token app runs an application, but changes no member", helm, async (t) => {
+  const { root, secret } = new Mounts(t, await render());
+  const cluster = (await freePorts(3)).map(at);
+  const shared = ["--bootstrap-expect=3", `--seeds=${cluster.join()}`, ...SMALL_RING];
+  const auth = [`--tokens=${root}/auth/tokens`, `--secret-file=${root}/auth/secret`];
+  await Promise.all(
+    cluster.map(async (listen, index) => {
+      const own = [`--id=gramme-${index}`, `--listen=${listen}`];
+      const node = await RunningProcess.start(["start", ...own, ...shared, ...auth]);
+      t.after(() => node.stop());
+    }),
+  );
+  const env = { GRAMME_NODE: cluster[0]!, GRAMME_TOKEN: secret["app-token"]! };
+  await checkApplicationToken(
+    (program) =>
+      run(process.execPath, ["--input-type=module-typescript", "--eval", program], { env }),
+    (args, exitCode) => gramme(args, { env, exitCode }),
+  );
+});
+
+test("chart: the old and the new token overlap during a rotation", helm, async (t) => {
+  const upgrade = createUpgrader(t);
+  let manifests = await render();
+  const { root, secret } = new Mounts(t, manifests);
+  const [file, listen] = [join(root, "auth/tokens"), at((await freePorts(1))[0]!)];
+  const node = await RunningProcess.start(["start", `--listen=${listen}`, `--tokens=${file}`]);
+  t.after(() => node.stop());
+  let reloads = 0;
+  const rotate = async (serials: string): Promise<Mounts["secret"]> => {
+    const installed = [find(manifests, "Secret", "gramme-auth")];
+    manifests = await upgrade(installed, `--set=auth.serials.app={${serials}}`);
+    const next = new Mounts(t, manifests);
+    renameSync(join(next.root, "auth/tokens"), file);
+    reloads++;
+    await eventually("the reload", async () => {
+      assert.equal(node.stderr.match(/its tokens: app was changed/g)?.length, reloads);
+    });
+    return next.secret;
+  };
+  await using old = await connectClient([listen], { token: secret["app-token"]! });
+  const added = await rotate("1,2");
+  assert.equal(added["app-token"], secret["app-token"]);
+  await using next = await connectClient([listen], { token: added["app-token.2"]! });
+  for (const client of [old, next]) await client.put("a", 1);
+  assert.equal((await rotate("2,1"))["app-token"], added["app-token.2"]);
+  for (const client of [old, next]) await client.put("a", 2);
+  assert.equal((await rotate("2"))["app-token"], added["app-token.2"]);
+  await assert.rejects(old.get("a"), { code: "FORBIDDEN" });
+  assert.equal(await next.get("a"), 2);
 });
 
 test("chart: a stopped cluster cannot start with fewer pods than members", helm, async (t) => {
@@ -453,6 +514,9 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["auth.existingSecret=own,auth.tokens.ops={admin}", /has no effect/],
     ["auth.enabled=false,auth.tokens.ops={monitor}", /no effect with auth.enabled=false/],
     ["auth.tokens.shop={read carts}", /not match pattern/],
+    ["auth.serials.shop={2}", /does not generate the token shop/],
+    ["auth.existingSecret=own,auth.serials.app={2}", /does not generate the token app/],
+    ["auth.serials.app={1,2,3}", /auth.serials.app/],
     ["config.http.listen=0.0.0.0:80", /config.http.listen is managed by the chart/],
     ["config.grpc.allowAnonymous=true", /config.grpc.allowAnonymous is managed by the chart/],
     ["redis.enabled=false,config.redis.cluster=0.0.0.0:6380", /requires redis.enabled/],

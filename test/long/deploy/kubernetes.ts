@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { checkApplicationToken } from "./application.ts";
 import { gramme, run, step } from "./command.ts";
 import { PodLoad } from "./load.ts";
 import { Namespace, NODE_PODS, poll } from "./namespace.ts";
@@ -48,7 +49,8 @@ export function testChart(
       await step("find no duplicate id in the logs", () => checkNoDuplicateId(namespace));
       await step("helm test", () => namespace.helm("test", "gramme"));
       await step("reject a client without a token", () => checkTokenIsRequired(namespace));
-      await load.scenario("revoke a token", () => testRevocation(namespace));
+      await step("run an application with its token", () => testApplication(namespace));
+      await load.scenario("rotate and revoke a token", () => testRotation(namespace));
       await testRestarts(namespace, load, { ...image, tag: nextTag });
       await testFailures(namespace, load);
       await testScaling(namespace, load);
@@ -160,21 +162,58 @@ export function testManifests(name: string, { repository, tag }: Image): Promise
   });
 }
 
-async function testRevocation(namespace: Namespace): Promise<void> {
-  const field = "--output=jsonpath={.data.ops-token}";
-  const input = atob(await namespace.kubectl("get", "secret/gramme-auth", field));
+async function readToken(namespace: Namespace, key: string): Promise<string> {
+  const json = await namespace.kubectl("get", "secret/gramme-auth", "--output=jsonpath={.data}");
+  return atob((JSON.parse(json) as Record<string, string>)[key]!);
+}
+
+/** Runs a command in a pod. The token is its input, so that no error message has it. */
+function runWithToken(
+  { name }: Namespace,
+  pod: string,
+  token: string,
+  command: readonly string[],
+  exitCode = 0,
+): Promise<string> {
+  const script = `read -r GRAMME_TOKEN; export GRAMME_TOKEN GRAMME_NODE=gramme:7400
+    unset GRAMME_TOKEN_FILE; cd /opt/gramme && exec "$@"`;
+  const exec = [`--namespace=${name}`, "exec", "--stdin", pod, "--", "sh", "-c", script, "sh"];
+  return run("kubectl", [...exec, ...command], { input: `${token}\n`, exitCode });
+}
+
+async function testApplication(namespace: Namespace): Promise<void> {
+  const token = await readToken(namespace, "app-token");
+  const node = ["node", "--input-type=module-typescript", "--eval"];
+  await checkApplicationToken(
+    (program) => runWithToken(namespace, "load", token, [...node, program]),
+    (args, exitCode) => runWithToken(namespace, "load", token, ["gramme", ...args], exitCode),
+  );
+}
+
+/** Follows docs/how-to/deploy-kubernetes.md. */
+async function testRotation(namespace: Namespace): Promise<void> {
   const script = `
-    const headers = { authorization: "Bearer " + require("node:fs").readFileSync(0, "utf8") };
+    const headers = { authorization: "Bearer " + process.env.GRAMME_TOKEN };
     fetch("http://127.0.0.1:7480/v1/status", { headers }).then(({ status }) => {
       process.stdout.write(String(status), () => process.exit(0));
     });`;
-  const exec = [`--namespace=${namespace.name}`, "exec", "--stdin", "gramme-0", "--"];
-  const fetchStatusCode = (): Promise<string> => {
-    return run("kubectl", [...exec, "node", "--eval", script], { input });
+  const assertStatus = async (token: string, status: string): Promise<void> => {
+    for (const pod of ["gramme-0", "gramme-1", "gramme-2"]) {
+      assert.equal(await runWithToken(namespace, pod, token, ["node", "--eval", script]), status);
+    }
   };
-  assert.equal(await fetchStatusCode(), "200");
+  const old = await readToken(namespace, "ops-token");
+  await upgrade(namespace, "--set=auth.serials.ops={1,2}");
+  const next = await readToken(namespace, "ops-token.2");
+  await poll("the new token is accepted", () => assertStatus(next, "200"));
+  await upgrade(namespace, "--set=auth.serials.ops={2,1}");
+  assert.ok((await readToken(namespace, "ops-token")) === next, "the Secret has the old token");
+  for (const token of [old, next]) await assertStatus(token, "200");
+  await upgrade(namespace, "--set=auth.serials.ops={2}");
+  await poll("the old token is rejected", () => assertStatus(old, "401"));
+  await assertStatus(next, "200");
   await upgrade(namespace, "--set-json=auth.tokens.ops=[]");
-  await poll("the token is rejected", async () => assert.equal(await fetchStatusCode(), "401"));
+  await poll("the revoked token is rejected", () => assertStatus(next, "401"));
 }
 
 async function testRestarts(namespace: Namespace, load: PodLoad, next: Image): Promise<void> {

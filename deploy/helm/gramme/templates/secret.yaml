@@ -13,10 +13,17 @@ data:
   secret: {{ get $old "secret" | default (randAlphaNum 43 | b64enc) | quote }}
   {{- range $token, $allowed := $grants }}
   {{- if $allowed }}
-  {{- $key := printf "%s-token" $token }}
+  {{- $entry := dict "grants" $allowed }}
+  {{- range $at, $serial := dig $token (list 1) ($.Values.auth.serials | default dict) }}
+  {{- $key := printf "%s-token.%d" $token (int $serial) }}
   {{- $value := get $old $key | b64dec | default (printf "gramme_%s_%s" $token (randAlphaNum 43)) }}
-  {{- $_ := set $file $token (dict "hash" (sha256sum $value) "grants" $allowed) }}
+  {{- $_ := set $entry (ternary "hash" "secondHash" (eq $at 0)) (sha256sum $value) }}
   {{ $key }}: {{ $value | b64enc | quote }}
+  {{- if eq $at 0 }}
+  {{ $token }}-token: {{ $value | b64enc | quote }}
+  {{- end }}
+  {{- end }}
+  {{- $_ := set $file $token $entry }}
   {{- end }}
   {{- end }}
   tokens: {{ toJson $file | b64enc | quote }}

@@ -17,6 +17,12 @@
 {{- if and (not .Values.auth.enabled) (omit (.Values.auth.tokens | default dict) "app") -}}
   {{- fail "auth.tokens has no effect with auth.enabled=false; enable authentication, or remove the tokens" -}}
 {{- end -}}
+{{- range $token, $_ := .Values.auth.serials -}}
+  {{- $exists := or (has $token (list "admin" "metrics")) (hasKey ($.Values.auth.tokens | default dict) $token) -}}
+  {{- if or $.Values.auth.existingSecret (not $exists) -}}
+    {{- fail (printf "the chart does not generate the token %s; remove it from auth.serials" $token) -}}
+  {{- end -}}
+{{- end -}}
 {{- range $pod, $flags := .Values.recovery -}}
   {{- $isPod := regexMatch (printf "^%s-(0|[1-9][0-9]*)$" $name) $pod -}}
   {{- if or (not $isPod) (and $flags $count (ge (splitList "-" $pod | last | atoi) $count)) -}}
