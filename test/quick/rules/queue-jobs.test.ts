@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { JobError } from "#src/client/api/queues/job-error.ts";
-import { JobStore } from "#src/client/api/queues/job-store.ts";
+import { type JobQuery, JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
 import type {
   Job,
   JobFailure,
@@ -207,6 +207,28 @@ test("rule Q2: a delayed job whose time has come keeps its place in a merge", as
   await enqueue("first", {}, ["a", 1]);
   work();
   assert.deepEqual(await values(), ["first", "second"]);
+});
+
+test("a dead letter is listed once, although a replica still has the one before it", async (t) => {
+  const { enqueue, work, values, list } = await start();
+  work(() => assert.fail("failed"), { retries: 0 });
+  const listPage = Reflect.get(JobStore.prototype, "list");
+  const positions: Listed[] = [];
+  async function withOutdated(this: JobStore, state: JobState, query: JobQuery) {
+    const page = await listPage.call(this, state, query);
+    if (state !== "dead") return page;
+    positions.push(...page.listed);
+    return { ...page, listed: positions };
+  }
+  t.mock.method(JobStore.prototype, "list", withOutdated);
+  for (const value of ["first", "second"]) {
+    await enqueue(value);
+    await values();
+    assert.deepEqual(
+      (await list("dead")).map((letter) => letter.value),
+      [value],
+    );
+  }
 });
 
 test("a key that is enqueued all the time still runs, and its completions have no conflict", async () => {

@@ -113,12 +113,13 @@ export class QueueClient {
     for (let after: string | undefined; ;) {
       const { listed, hasMore } = await jobs.list(state, { limit: PAGE_JOBS, after });
       const wanted = listed.filter(({ key }) => isShown(state, key));
-      for (const [at, job] of (
-        await mapConcurrent(wanted, ({ key }) => jobs.read(key))
-      ).entries()) {
+      // A replica that is behind lists a key again, with the time of an earlier record.
+      const byKey = Map.groupBy(wanted, ({ key }) => key);
+      for (const job of await mapConcurrent([...byKey.keys()], (key) => jobs.read(key))) {
         if (job?.record.state !== state) continue;
         // A job whose time has changed, such as a schedule that has just fired, is on a later page.
-        if (job.record.at === wanted[at]!.at || !hasMore) yield this.#infoOf(job);
+        const isCurrent = byKey.get(job.key)!.some(({ at }) => at === job.record.at);
+        if (isCurrent || !hasMore) yield this.#infoOf(job);
       }
       if (!hasMore) return;
       after = listed.at(-1)!.position;
