@@ -400,4 +400,3 @@ test("queue grant: over HTTP, a listing needs read, and a cancel or a replay als
   assert.deepEqual(jobs.at(-1)!.value, { text: `"${"x".repeat(1_023)}`, bytes: 2_002 });
   for (const line of changes) assert.equal(await statusOf(worker, line), 204);
 });
-
