@@ -345,7 +345,7 @@ test("a gateway declares a queue and enqueues with the same grants", async (t) =
   await assert.rejects(queueOf(producer).get("plain"), { code: "FORBIDDEN" });
 });
 
-function send(token: string, line: string, body?: string | Uint8Array): Promise<Response> {
+function sendHttp(token: string, line: string, body?: string | Uint8Array): Promise<Response> {
   const [method, path] = line.split(" ") as [string, string];
   const headers = { authorization: `Bearer ${token}` };
   return fetch(`http://${at(http)}/v1/queues/${path}`, { method, headers, body: body ?? null });
@@ -353,7 +353,7 @@ function send(token: string, line: string, body?: string | Uint8Array): Promise<
 
 test("queue grant: it enqueues over HTTP, but only in an existing queue", async () => {
   const post = async (path: string, body: string | Uint8Array = "1", token = worker) =>
-    (await send(token, `POST posted/jobs/${path}`, body)).status;
+    (await sendHttp(token, `POST posted/jobs/${path}`, body)).status;
   assert.equal(await post("early"), 404);
   const queue = db.queue("posted");
   await queue.stats();
@@ -390,11 +390,11 @@ test("queue grant: over HTTP, a listing needs read, and a cancel or a replay als
     for (const key of keys) queue.enqueue(key, "x".repeat(2_000), { delayMs: 3_600_000 });
   });
   const statusOf = async (token: string, line: string): Promise<number> =>
-    (await send(token, line.replace(" ", " orders-sent/jobs"))).status;
+    (await sendHttp(token, line.replace(" ", " orders-sent/jobs"))).status;
   const changes = ['POST /["dead",1]/replay?tuple=true', "DELETE /0"];
   for (const token of [monitor, writer]) assert.equal(await statusOf(token, "GET "), 403);
   for (const line of changes) assert.equal(await statusOf(viewer, line), 403);
-  const listing = await send(viewer, "GET orders-sent/jobs?state=delayed");
+  const listing = await sendHttp(viewer, "GET orders-sent/jobs?state=delayed");
   const { jobs, hasMore } = (await listing.json()) as JobsDocument;
   assert.deepEqual([jobs.length, hasMore], [100, true]);
   assert.deepEqual(jobs.at(-1)!.value, { text: `"${"x".repeat(1_023)}`, bytes: 2_002 });
