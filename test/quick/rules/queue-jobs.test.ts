@@ -10,7 +10,7 @@ import type {
   WorkOptions,
 } from "#src/client/api/queues/queue-contract.ts";
 import { sleep } from "#src/client/request/clock.ts";
-import type { Codec } from "#src/client/request/codec.ts";
+import { type Codec, text } from "#src/client/request/codec.ts";
 import { json } from "#src/client/request/json-codec.ts";
 import type { UserKey } from "#src/client/request/user-key.ts";
 import type { JobState } from "#src/core/commands/job-record.ts";
@@ -78,13 +78,13 @@ async function start(tenantLimit?: number) {
   };
 }
 
-/** Runs `first` just before the next write of a worker that has `text` in its change. */
-function beforeStep(t: TestContext, text: string, first: () => Promise<unknown>): void {
+/** Runs `first` just before the next write of a worker that has `part` in its change. */
+function beforeStep(t: TestContext, part: string, first: () => Promise<unknown>): void {
   const send = Reflect.get(JobStore.prototype, "send");
   let isDue = true;
   async function delayed(this: JobStore, items: readonly AtomicItem[]) {
     const { input } = (items[0] as { body: { input?: { change?: Uint8Array } } }).body;
-    if (isDue && Buffer.from(input?.change ?? []).includes(text)) {
+    if (isDue && Buffer.from(input?.change ?? []).includes(part)) {
       isDue = false;
       await first();
     }
@@ -594,4 +594,119 @@ test("the delayed jobs of an ordered queue give up their places under a higher l
   work();
   await enqueue("now", {}, ["a", 3]);
   assert.deepEqual([await values(), (await list("delayed")).length], [["now"], 2]);
+});
+
+test("rule Q12: a merged value gets the whole time to find a worker that decodes it", async () => {
+  const { enqueue, work, values, list } = await start();
+  work(undefined, { undecodableMs: 3_000 }, OLD_CODEC);
+  await enqueue("new");
+  await values(2_500);
+  await enqueue("newer");
+  await values(2_500);
+  assert.deepEqual(await list("dead"), []);
+});
+
+test("rule Q6: a cancel aborts the handler of a worker that is stopping", async () => {
+  const { queue, finish, enqueue, work, values, started, until } = await start();
+  const stop = new AbortController();
+  work(never, { signal: stop.signal });
+  await enqueue("job");
+  await values();
+  stop.abort();
+  await values(2_000);
+  await finish(queue.cancel(KEY));
+  await until(900, () => started[0]!.signal.aborted);
+});
+
+test("rule Q6: a worker finds a cancel after it was idle, and aborts no other job", async () => {
+  const { queue, finish, enqueue, work, values, started, until } = await start();
+  work(({ value }) => value === "short" || never());
+  await enqueue("short");
+  await values(2_000);
+  for (const key of ["a", "b"]) await enqueue(key, {}, key);
+  await values();
+  await finish(queue.cancel("b"));
+  await until(900, () => started[2]!.signal.aborted);
+  assert.deepEqual([await values(), started[1]!.signal.aborted], [["short", "a", "b"], false]);
+});
+
+test("rule Q6: a worker that has lost its lease leaves another's canceled job alone", async () => {
+  const { queue, finish, enqueue, work, values, list } = await start();
+  const first = work(never, { leaseMs: 1_000 });
+  await enqueue("job");
+  await values(100);
+  first.backend.clock.pause();
+  const second = work(never, { backoffMs: 0 });
+  assert.deepEqual(await values(2_500), ["job", "job"]);
+  second.backend.cut = CUT;
+  await finish(queue.cancel(KEY));
+  first.backend.clock.resume();
+  await values();
+  assert.deepEqual([first.failures, (await list("stopping")).length], [["lease-lost"], 1]);
+});
+
+test("rule Q8: a list is worked off without a pause after its limit was removed", async () => {
+  const { sim, enqueue, work, values } = await start(1);
+  for (let at = 0; at < 70; at++) await enqueue("job", {}, ["a", at]);
+  sim.changeBucket("jobs", { tenantLimit: null }, "n1");
+  await values(2_000);
+  work();
+  assert.equal((await values(3_000)).length, 70);
+});
+
+test("rule Q10: a dead letter and its replay keep a value that is not JSON, and the ID", async () => {
+  const { db, finish, work, values, started } = await start();
+  const queue = db.queue("jobs", text);
+  work(() => assert.ok(started.length > 1), { retries: 0 }, text);
+  await finish(queue.enqueue(KEY, "not JSON"));
+  await values();
+  await finish(queue.replay(KEY));
+  assert.deepEqual([await values(), started[1]!.id], [["not JSON", "not JSON"], started[0]!.id]);
+});
+
+for (const hasSuccessor of [true, false]) {
+  test(`rule Q10: a replay follows a job that waits for its retry, with a successor: ${hasSuccessor}`, async () => {
+    const { queue, finish, enqueue, work, values, started } = await start();
+    work(({ value, attempt }) => {
+      if (started.length === 1) throw new JobError("refused", { permanent: true });
+      assert.ok(value !== "retried" || attempt > 1);
+    });
+    for (const value of ["dead", "retried"]) await enqueue(value).then(() => values(200));
+    if (hasSuccessor) await enqueue("successor");
+    await finish(queue.replay(KEY));
+    const last = hasSuccessor ? "successor" : "dead";
+    assert.deepEqual(await values(2_000), ["dead", "retried", "retried", last]);
+  });
+}
+
+test("rule Q3: a worker does not claim a replacement that has the same time", async (t) => {
+  const { time, queue, enqueue, work, values } = await start();
+  const at = time.wallMs() + 300;
+  await enqueue("first", { at });
+  const send = t.mock.method(JobStore.prototype, "send");
+  work(({ value }) => value === "first" || assert.fail());
+  await values();
+  // The steps of the first job arrive again, as those of a second worker could.
+  const [, claim] = send.mock.calls;
+  send.mock.restore();
+  const jobs = claim!.this as JobStore;
+  const { key } = claim!.arguments[0][0]!;
+  void queue
+    .enqueue(KEY, "second", { delayMs: HOUR_MS })
+    .then(() => t.mock.method(JobStore.prototype, "list", never))
+    .then(() => jobs.step({ key, expected: {}, change: { state: "ready", at } }))
+    .then(() => jobs.send(...claim!.arguments))
+    .then((reply) => (replies = [reply]));
+  let replies: unknown[] = [];
+  await values();
+  assert.deepEqual(replies, [undefined]);
+});
+
+test("a step with long fields is refused", async (t) => {
+  const { finish, enqueue, values } = await start();
+  const send = t.mock.method(JobStore.prototype, "send");
+  await enqueue("job").then(() => values());
+  const call = send.mock.calls[0]!;
+  const step = { key: call.arguments[0][0]!.key, expected: { id: "x".repeat(9_000) } };
+  await assert.rejects(finish((call.this as JobStore).step(step)), /at most 8192 bytes/);
 });

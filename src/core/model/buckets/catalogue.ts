@@ -640,8 +640,8 @@ function checkQueue(bucket: string, settings: BucketSettings): string | undefine
     (!rulesFor(bucket, settings).isLinearizable && "the kind dynamo");
   if (!conflict) return checkCount("tenantLimit", tenantLimit, TENANT_LIMIT_MAX);
   return (
-    `bucket ${bucket} cannot both be a queue and have ${conflict}, which would lose or stop jobs: ` +
-    "give the queue and the bucket different names"
+    `bucket ${bucket} cannot both be a queue and have ${conflict}, which would lose or stop ` +
+    "jobs: give the queue and the bucket different names"
   );
 }
 
