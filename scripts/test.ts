@@ -112,6 +112,8 @@ const failures: string[] = [];
 const durations: { readonly name: string; readonly ms: number }[] = [];
 let progressShownAt = 0;
 
+// Node.js has deadlocked while it waited for its optimizing compiler. Test files inherit this flag.
+process.execArgv.push("--no-concurrent-recompilation");
 // Source maps slow down the start of every process, so only selected files use them.
 if (positionals.length > 0) process.execArgv.push("--enable-source-maps");
 

@@ -19,7 +19,7 @@ import {
   REPLACE_SIGNATURE,
   RPUSH_SIGNATURE,
 } from "../commands/signatures.ts";
-import { bucketOf, type Key, kindOf } from "../model/keys/key.ts";
+import { bucketOf, type Key, kindOf, userKeyOf } from "../model/keys/key.ts";
 import { encodePart } from "../model/keys/tuple.ts";
 import { type AtomicItem, commandItem } from "./atomic-batch.ts";
 
@@ -27,6 +27,8 @@ type InternalName = "order" | "trigger" | "schedule";
 
 /** The length of the ID of a job, of a claim, and of an entry in a tenant's list. */
 export const ID_LENGTH = 20;
+/** This leaves room for the dead letter of a job, and for the internal keys of its tenant. */
+export const JOB_KEY_BYTES_MAX = 1_000;
 
 export function internalKey(key: Key, name: InternalName): Key {
   return (tenantOf(key) + RESERVED + encodePart(name)) as Key;
@@ -81,6 +83,7 @@ export function enqueueLengthAt(items: readonly AtomicItem[], at: number): numbe
   if (first.operation !== "mutate" || first.body.command.name !== ENQUEUE_SIGNATURE.name) return 0;
   const job = first.body.input as NewJob;
   if (isInternalKey(first.key) || (job.entryId?.length ?? ID_LENGTH) !== ID_LENGTH) return 0;
+  if (userKeyOf(first.key).length > JOB_KEY_BYTES_MAX) return 0;
   const expected = addItems(first.key, job);
   const isExact = expected.every((item, offset) => isSameCommand(item, items[at + offset]));
   return isExact ? expected.length : 0;

@@ -56,3 +56,8 @@ test("json body: the OpenAPI schema describes the input", () => {
   assert.equal(schema.additionalProperties, false);
   assert.match(JSON.stringify(schema), /"contentEncoding":"base64"/);
 });
+
+test("json body: millions of elements are refused before they are parsed", () => {
+  const items = Array.from({ length: 2_000_002 }, () => 1);
+  assert.throws(() => parse({ items }, BATCH_BODY), /at most 2000000 elements/);
+});

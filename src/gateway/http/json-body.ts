@@ -12,6 +12,8 @@ const DEPTH_MAX = 8;
  * Limit on arrays and objects. Once parsed, each uses far more memory than its two bytes of JSON.
  */
 const CONTAINERS_MAX = 500_000;
+/** Limit on the elements of all arrays and objects, for the same reason. */
+const ELEMENTS_MAX = 2_000_000;
 
 /** Error wording by valibot issue type. Other types use valibot's list of expected values. */
 const EXPECTED: Readonly<Record<string, string>> = {
@@ -138,7 +140,7 @@ function parseJson(bytes: Uint8Array, hasValues: boolean): unknown {
  * JSON of each field named `value` with a string that holds it.
  */
 function prepareJson(text: string, hasValues: boolean): string {
-  let [depth, containers, copied, prepared] = [0, 0, 0, ""];
+  let [depth, containers, elements, copied, prepared] = [0, 0, 0, 0, ""];
   for (let at = 0; at < text.length; at++) {
     const character = text[at];
     if (character === '"') {
@@ -161,6 +163,8 @@ function prepareJson(text: string, hasValues: boolean): string {
     else if (character === "[" || character === "{") {
       depth++;
       containers++;
+    } else if (character === "," && ++elements > ELEMENTS_MAX) {
+      throw malformed(`body may contain at most ${ELEMENTS_MAX} elements and fields`);
     }
     if (depth <= DEPTH_MAX && containers <= CONTAINERS_MAX) continue;
     throw malformed(

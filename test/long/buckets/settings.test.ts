@@ -179,7 +179,7 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   const { stdout } = await dev.run(["bucket", "list"]);
   assert.match(
     stdout,
-    /^cache +dynamo +- +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +~?\d+ +\d/m,
+    /^cache +dynamo +- +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +- +~?\d+ +\d/m,
   );
   const { buckets } = await dev.json(["bucket", "list"]);
   assert.ok((buckets as { name: string }[]).some(({ name }) => name === "undeclared"));

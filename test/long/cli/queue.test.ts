@@ -95,21 +95,10 @@ test("queue: every node has the metrics of a queue, until it is dropped", async 
   );
 });
 
-test("queue: a conditional PUT over HTTP enqueues a job once", async () => {
-  const queue = db.queue("posted");
-  await queue.stats();
-  const put = async (): Promise<number> => {
-    const [headers, body] = [
-      { "if-none-match": "*" },
-      '{"state":"delayed","at":0,"value":{"n":1}}',
-    ];
-    const url = `http://${at(port)}/v1/kv/posted/["ada",17]?tuple=true`;
-    return (await fetch(url, { method: "PUT", headers, body })).status;
-  };
-  assert.deepEqual([await put(), await put()], [204, 412]);
-  const [abort, seen] = [new AbortController(), [] as unknown[]];
-  await queue.work(({ key, value }) => (seen.push(key, value), abort.abort()), {
-    signal: abort.signal,
-  });
-  assert.deepEqual(seen, [["ada", 17], { n: 1 }]);
+test("queue: the bucket command changes the tenant limit", async () => {
+  await db.queue("limited").enqueue(["a", 1], 1);
+  const set = (bucket: string) => dev.run(["bucket", "set", bucket, "--tenant-limit", "3"]);
+  assert.equal((await set("limited")).code, 0);
+  await db.queue("limited", undefined, { tenantLimit: 3 }).enqueue(["a", 2], 2);
+  assert.match((await set("no-queue")).stderr, /only a queue/);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { JobError } from "#src/client/api/queues/job-error.ts";
-import { type JobQuery, JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
+import { AT_ONCE, type JobQuery, JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
 import type {
   Job,
   JobFailure,
@@ -11,12 +11,15 @@ import type {
 } from "#src/client/api/queues/queue-contract.ts";
 import { sleep } from "#src/client/request/clock.ts";
 import { type Codec, text } from "#src/client/request/codec.ts";
+import { GrammeError } from "#src/client/request/gramme-error.ts";
 import { json } from "#src/client/request/json-codec.ts";
 import type { UserKey } from "#src/client/request/user-key.ts";
 import type { JobState } from "#src/core/commands/job-record.ts";
 import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { addItems, enqueueLengthAt } from "#src/core/protocol/enqueue-items.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { simulatedStores } from "../../support/scenarios/simulated-store.ts";
 
@@ -407,7 +410,13 @@ test("rule Q9: a bucket with the name of a queue cannot replace or swallow a job
 
 test("rule Q9: a queue cannot have a setting that would lose its jobs", () => {
   const catalogue = new Catalogue([["jobs", { indexes: QUEUE_INDEXES }]]);
-  const changes = [{ ttlMs: 1 }, { maxKeys: 1 }, { database: 1 }, { kind: "dynamo" }] as const;
+  const changes = [
+    { ttlMs: 1 },
+    { maxKeys: 1 },
+    { indexes: { by: { paths: ["@partitionKey", "state"], unique: true } } },
+    { database: 1 },
+    { kind: "dynamo" },
+  ] as const;
   for (const change of changes) {
     assert.match(JSON.stringify(catalogue.with("jobs", change)), /would lose or stop jobs/);
     assert.ok(catalogue.with("other", change) instanceof Catalogue);
@@ -709,4 +718,142 @@ test("a step with long fields is refused", async (t) => {
   const call = send.mock.calls[0]!;
   const step = { key: call.arguments[0][0]!.key, expected: { id: "x".repeat(9_000) } };
   await assert.rejects(finish((call.this as JobStore).step(step)), /at most 8192 bytes/);
+});
+
+test("rule Q11: a final failure keeps its error, and waits for a worker that decodes it", async () => {
+  const { enqueue, work, values } = await start();
+  const [stop, errors] = [new AbortController(), [] as string[]];
+  const refuse = (): never => {
+    throw new JobError("refused", { permanent: true });
+  };
+  const [leaseMs, signal] = [1_000, stop.signal];
+  work(refuse, { leaseMs, signal, onFinalFailure: () => (stop.abort(), assert.fail()) });
+  await enqueue("new");
+  await values();
+  const old = work(undefined, { leaseMs, onFinalFailure: () => {} }, OLD_CODEC);
+  await values(4_000);
+  old.backend.cut = CUT;
+  work(refuse, { onFinalFailure: (_, { error }) => errors.push((error as Error).message) });
+  assert.deepEqual([await values(3_000), errors], [["new"], ["refused"]]);
+});
+
+test("the grant enqueue does not cover a key that is too long for a dead letter", () => {
+  const job = { id: "id", value: new Uint8Array(), entryId: undefined, priority: 0, ...AT_ONCE };
+  const lengthFor = (bytes: number) =>
+    enqueueLengthAt(addItems(keyOf("jobs", "k".repeat(bytes)), job), 0);
+  assert.deepEqual([lengthFor(1_000), lengthFor(1_001)], [1, 0]);
+});
+
+test("rule Q2: a successor has the earlier time of its enqueues", async () => {
+  const { enqueue, work, values, held, returns } = await start();
+  work(({ value }) => value === "first" && held());
+  await enqueue("first").then(() => values());
+  await enqueue("second");
+  await enqueue("third", { delayMs: HOUR_MS });
+  returns[0]!();
+  assert.deepEqual(await values(), ["first", "third"]);
+});
+
+test("rule Q1: a job that was given back has started, so an enqueue follows it", async () => {
+  const { finish, enqueue, work, values } = await start();
+  const { db } = work(never);
+  await enqueue("first").then(() => values());
+  await finish(db.close());
+  await enqueue("second");
+  work();
+  assert.deepEqual(await values(), ["first", "first", "second"]);
+});
+
+test("rule Q6: a transaction replaces a running job, whose key has no job meanwhile", async () => {
+  const { db, queue, finish, enqueue, work, values, started } = await start(1);
+  work(({ value }) => value === "first" && never());
+  for (const key of [KEY, ["bob"]]) await enqueue("first", {}, key).then(() => values());
+  await finish(
+    db.transaction((tx) => {
+      for (const key of [KEY, ["bob"]]) tx.in(queue).cancel(key);
+      tx.in(queue).enqueue(KEY, "second");
+    }),
+  );
+  assert.equal(await finish(queue.get(["bob"])), undefined);
+  assert.deepEqual(await values(1_000), ["first", "first", "second"]);
+  assert.deepEqual(
+    started.map(({ signal }) => signal.aborted),
+    [true, true, false],
+  );
+});
+
+test("rule Q8: a retry frees its place at once under a limit, and comes back within it", async () => {
+  const { enqueue, work, values, held, returns } = await start(2);
+  work(async ({ value, attempt }) => {
+    await held();
+    assert.ok(value !== "0" || attempt > 1);
+  });
+  for (const at of [0, 1, 2]) await enqueue(`${at}`, {}, ["a", at]).then(() => values());
+  returns[0]!();
+  assert.deepEqual(await values(), ["0", "1", "2"]);
+  assert.deepEqual(await values(3_000), ["0", "1", "2"]);
+  returns[1]!();
+  assert.deepEqual(await values(), ["0", "1", "2", "0"]);
+});
+
+test("a job keeps its priority through a retry, a dead letter and its replay", async () => {
+  const { queue, finish, enqueue, work, values } = await start();
+  const stop = new AbortController();
+  const fail = ({ attempt }: Job<string>) => (attempt > 1 && stop.abort(), assert.fail());
+  work(fail, { retries: 1, backoffMs: 0, signal: stop.signal });
+  await enqueue("urgent", { priority: 1 }, "urgent").then(() => values());
+  await enqueue("ordinary", {}, "ordinary");
+  await finish(queue.replay("urgent"));
+  work(undefined, { concurrency: 1 });
+  assert.deepEqual((await values()).slice(2), ["urgent", "ordinary"]);
+});
+
+test("a merged job has one ID in get, its attempts, its final failure and its dead letter", async () => {
+  const { queue, finish, enqueue, work, values, started, list } = await start();
+  for (const value of ["first", "second"]) await enqueue(value);
+  const ids = [(await finish(queue.get(KEY)))!.id];
+  work(() => assert.fail(), {
+    retries: 1,
+    backoffMs: 0,
+    onFinalFailure: (_, { id }) => ids.push(id),
+  });
+  await values();
+  ids.push(...[...started, ...(await list("dead"))].map(({ id }) => id));
+  assert.deepEqual([ids.length, new Set(ids).size], [5, 1]);
+});
+
+test("an outage uses up no retry, unless the handler wraps it in a JobError", async () => {
+  const { enqueue, work, values, started } = await start();
+  const { failures } = work(() => {
+    const cause = new GrammeError("BUCKET_FULL", "the bucket is full");
+    throw started.length === 1 ? cause : new JobError("refused", { permanent: true, cause });
+  });
+  await enqueue("job");
+  await values(2_000);
+  assert.deepEqual([failures, started[1]!.attempt], [["outage", "dead-letter"], 1]);
+});
+
+test("rule Q12: a job that has run since its rejection gets the whole time again", async () => {
+  const { enqueue, work, values, list } = await start();
+  const stop = new AbortController();
+  work(undefined, { undecodableMs: 2_000 }, OLD_CODEC);
+  await enqueue("new").then(() => values());
+  work(() => (stop.abort(), assert.fail()), { backoffMs: 3_000, signal: stop.signal });
+  assert.deepEqual([await values(4_500), await list("dead")], [["new"], []]);
+});
+
+test("rule Q11: a final failure commits nothing if its job was canceled meanwhile", async () => {
+  const { db, queue, finish, enqueue, work, values, list } = await start();
+  const worker = work(() => assert.fail(), {
+    retries: 0,
+    onFinalFailure: async (tx) => {
+      tx.in(worker.db.bucket("data")).put("refund", 1);
+      await tx.outside(() => queue.cancel(KEY));
+    },
+  });
+  await enqueue("job").then(() => values());
+  assert.deepEqual(
+    [await finish(db.bucket("data").get("refund")), await list("dead")],
+    [undefined, []],
+  );
 });

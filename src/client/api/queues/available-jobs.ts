@@ -30,6 +30,7 @@ export interface AvailablePage {
 const LATE_MS = 1_000;
 const JOB_ERRORS: readonly ErrorCode[] = [
   "INVALID_ARGUMENT",
+  "INVALID_REQUEST",
   "VALUE_TOO_LARGE",
   "WRONG_TYPE",
   "DAMAGED",

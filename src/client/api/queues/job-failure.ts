@@ -59,7 +59,11 @@ export async function recordFailure(
     if (onFinalFailure === undefined) return makeDeadLetter(context, failed, error);
     // Rule Q11: A worker that cannot decode the value leaves the final failure to one that can.
     const decoded = decode(jobs, key, record);
-    if ("value" in decoded) return failFinally(context, failed, error, decoded.value);
+    const last = record.isFinal ? new JobError(record.error!, { permanent: true }) : error;
+    if ("value" in decoded) return failFinally(context, failed, last, decoded.value);
+    // The handler of a job that has failed for good must not run again, so it only keeps its lease.
+    if (record.isFinal)
+      return jobs.step({ key, expected, change: { at: jobs.nowMs + settings.leaseMs } });
   }
   // The random part keeps jobs that have failed together from returning together.
   const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);

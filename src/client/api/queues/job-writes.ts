@@ -25,7 +25,7 @@ import {
 } from "../../../core/commands/signatures.ts";
 import { type Key, userKeyOf } from "../../../core/model/keys/key.ts";
 import { type AtomicItem, commandItem } from "../../../core/protocol/atomic-batch.ts";
-import { ID_LENGTH } from "../../../core/protocol/enqueue-items.ts";
+import { JOB_KEY_BYTES_MAX, ID_LENGTH } from "../../../core/protocol/enqueue-items.ts";
 import type { ClientClock } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey, toUserKey, type UserKey } from "../../request/user-key.ts";
@@ -43,8 +43,6 @@ export interface JobStep {
   readonly others?: readonly AtomicItem[] | undefined;
 }
 
-/** This leaves room for the internal keys of a tenant, which are tuples too. */
-const KEY_BYTES_MAX = 1_000;
 /** Every claim and renewal writes the value again, and adds fields to it. */
 const VALUE_BYTES_MAX = 8 * 2 ** 20;
 
@@ -56,8 +54,8 @@ export function jobKeyOf(queue: string, userKey: UserKey): Key {
     throw new GrammeError("INVALID_ARGUMENT", problem, { key });
   }
   const got = userKeyOf(key).length;
-  if (got <= KEY_BYTES_MAX) return key;
-  const problem = `the key of a job has at most ${KEY_BYTES_MAX} encoded bytes, got ${got}`;
+  if (got <= JOB_KEY_BYTES_MAX) return key;
+  const problem = `the key of a job has at most ${JOB_KEY_BYTES_MAX} encoded bytes, got ${got}`;
   throw new GrammeError("INVALID_ARGUMENT", problem);
 }
 

@@ -636,6 +636,7 @@ function checkQueue(bucket: string, settings: BucketSettings): string | undefine
   const conflict =
     (ttlMs !== undefined && "a ttlMs") ||
     (hasSizeLimit(settings) && "a size limit") ||
+    (Object.values(settings.indexes!).some(({ unique }) => unique) && "a unique index") ||
     (database !== undefined && "a Redis database") ||
     (!rulesFor(bucket, settings).isLinearizable && "the kind dynamo");
   if (!conflict) return checkCount("tenantLimit", tenantLimit, TENANT_LIMIT_MAX);
