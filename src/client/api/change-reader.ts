@@ -18,7 +18,8 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Change, toChange } from "./change.ts";
 import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
-import type { Lease, NamedConsumer } from "./named-consumer.ts";
+import { acquireLease, type Lease } from "./handlers/consumer-lease.ts";
+import type { NamedConsumer } from "./named-consumer.ts";
 import type { OpenFeed } from "./open-feeds.ts";
 
 type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
@@ -172,7 +173,7 @@ export class ChangeReader<V> {
     onLease: (lease: Lease | undefined) => void,
   ): AsyncGenerator<ChangeBatch<V>, void> {
     for (const { autoCommit = true } = this.#options; ;) {
-      const attempts = consumer.acquire(this.#options.signal, autoCommit);
+      const attempts = acquireLease(consumer, this.#options.signal, autoCommit);
       let attempt = await attempts.next();
       for (; attempt.done !== true; attempt = await attempts.next()) {
         yield { changes: [], cursor: attempt.value, waitsFor: [] };

@@ -3,7 +3,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { toFullPrefix, type UserKey } from "../request/user-key.ts";
 import type { ChangeReader } from "./change-reader.ts";
 import type { Change } from "./change.ts";
-import type { Lease } from "./named-consumer.ts";
+import type { Lease } from "./handlers/consumer-lease.ts";
 import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
 import type { OpenFeed } from "./open-feeds.ts";
 

@@ -3,12 +3,8 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ClientClock } from "../request/clock.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import {
-  type ConsumerDeps,
-  type ConsumerState,
-  type Lease,
-  NamedConsumer,
-} from "./named-consumer.ts";
+import { acquireLease, type Lease } from "./handlers/consumer-lease.ts";
+import { type ConsumerDeps, type ConsumerState, NamedConsumer } from "./named-consumer.ts";
 import type { AtomicBatchResult } from "./atomic-batch.ts";
 
 type Fault = "none" | "unreachable" | "no-response";
@@ -78,7 +74,7 @@ class Process {
 
   async #run(commitsItself: boolean): Promise<void> {
     await this.consumer.register("orders/", async () => "start");
-    const attempts = this.consumer.acquire(new AbortController().signal, commitsItself);
+    const attempts = acquireLease(this.consumer, new AbortController().signal, commitsItself);
     let attempt = await attempts.next();
     while (attempt.done !== true) attempt = await attempts.next();
     this.lease = attempt.value;

@@ -43,23 +43,22 @@ export interface ConsumerDeps {
   readonly clock: ClientClock;
 }
 
-interface Stored {
+export interface Stored {
   readonly state: ConsumerState;
   readonly version: string;
 }
 
 /** The owner's time is shorter, which allows for clocks that differ. */
-const LEASE_MS = { stored: 10_000, owner: 8_000 };
-const RENEW_MS = 1_000;
-/** A gateway cannot tell a dead client from a silent one, except by its commits. */
-const COMMIT_WITHIN_MS = 30_000;
+export const LEASE_MS: { readonly stored: number; readonly owner: number } = {
+  stored: 10_000,
+  owner: 8_000,
+};
+export const RENEW_MS = 1_000;
 const REPORT_TIMEOUT_MS = 2_000;
 
 export class NamedConsumer {
   readonly name: string;
   readonly clock: ClientClock;
-  /** The lease that this object has acquired last. */
-  lease: Lease | undefined = undefined;
   readonly #deps: ConsumerDeps;
   readonly #bucket: string;
   readonly #key: string;
@@ -98,27 +97,8 @@ export class NamedConsumer {
     }
   }
 
-  /** Yields the committed cursor every second, until it returns the lease. */
-  async *acquire(signal: AbortSignal, commitsItself: boolean): AsyncGenerator<string, Lease> {
-    const id = crypto.randomUUID();
-    for (let cursor: string | undefined; ; await pause(this.clock, RENEW_MS, signal)) {
-      signal.throwIfAborted();
-      try {
-        const stored = await this.read();
-        cursor = stored.state.cursor;
-        // An earlier attempt may have succeeded without a response.
-        if (stored.state.lease === id || !(await this.#deps.states.has(this.#heldKey))) {
-          const sentAt = this.clock.now();
-          const taken = await this.write(stored, { lease: id }, true);
-          if (taken !== undefined) {
-            return (this.lease = new Lease(this, taken, { sentAt, signal, commitsItself }));
-          }
-        }
-      } catch (error) {
-        if (!isTemporary(error)) throw error;
-      }
-      if (cursor !== undefined) yield cursor;
-    }
+  isHeld(): Promise<boolean> {
+    return this.#deps.states.has(this.#heldKey);
   }
 
   async commit(lease: string, cursor: string): Promise<void> {
@@ -141,7 +121,7 @@ export class NamedConsumer {
       const { value, version } = await states.getVersioned(this.#key);
       if (value === undefined) break;
       first ??= { state: value, version };
-      if (!(await states.has(this.#heldKey))) {
+      if (!(await this.isHeld())) {
         // After the delete, the queue could have the jobs of a new consumer with this name.
         await removeQueue();
         await states.delete(this.#key, { ifVersion: version }).catch(ignoreConflict);
@@ -206,127 +186,6 @@ export async function removeLag(rows: RowBackend, journal: string, name: string)
     retryable: true,
     remedy: "Repeat this when all members are up, so that none reports its lag",
   });
-}
-
-interface LeaseOptions {
-  readonly sentAt: number;
-  /** Ends the renewals. */
-  readonly signal: AbortSignal;
-  /** If false, the cursor changes only by `NamedConsumer.commit`. */
-  readonly commitsItself: boolean;
-}
-
-/** The right to deliver the changes of a consumer. It renews itself until it ends. */
-export class Lease {
-  readonly id: string;
-  /** See {@link ConsumerState.generation}. */
-  readonly generation: string;
-  /** Called after each renewal, with the committed cursor. */
-  onRenewed: (cursor: string) => void = () => {};
-  readonly #consumer: NamedConsumer;
-  readonly #options: LeaseOptions;
-  readonly #ended: AbortController = new AbortController();
-  readonly #renewing: Promise<void>;
-  #stored: Stored;
-  #validUntil: number;
-  #committedAt: number;
-  #done: { readonly cursor: string } | undefined = undefined;
-  #error: Error | undefined = undefined;
-  #releasing: Promise<void> | undefined = undefined;
-  #wake: () => void = () => {};
-
-  constructor(consumer: NamedConsumer, stored: Stored, options: LeaseOptions) {
-    this.id = stored.state.lease;
-    this.generation = stored.state.generation;
-    this.#consumer = consumer;
-    this.#options = options;
-    this.#stored = stored;
-    this.#validUntil = options.sentAt + LEASE_MS.owner;
-    this.#committedAt = options.sentAt;
-    options.signal.addEventListener("abort", this.#end);
-    if (options.signal.aborted) this.#end();
-    this.#renewing = this.#keepRenewing();
-  }
-
-  /** The committed cursor. */
-  get cursor(): string {
-    return this.#stored.state.cursor;
-  }
-
-  get isValid(): boolean {
-    return !this.#ended.signal.aborted && this.#consumer.clock.now() < this.#validUntil;
-  }
-
-  /** Waits until the lease is valid, or has ended. Only one call may be pending. */
-  async confirm(): Promise<boolean> {
-    while (!this.isValid) {
-      if (this.#error !== undefined) throw this.#error;
-      if (this.#ended.signal.aborted) return false;
-      await new Promise<void>((resolve) => (this.#wake = resolve));
-    }
-    return true;
-  }
-
-  /** The next renewal commits the cursor of this change or batch. */
-  markDone(item: { readonly cursor: string }): void {
-    if (this.#options.commitsItself) this.#done = item;
-  }
-
-  /** Commits, and frees the lease. If that fails, the lease expires as if its process had died. */
-  release(): Promise<void> {
-    this.#end();
-    this.#releasing ??= this.#renewing
-      .then(() => this.#write(false))
-      .catch((error: unknown) => {
-        if (!GrammeError.is(error)) throw error;
-      });
-    return this.#releasing;
-  }
-
-  readonly #end = (): void => {
-    this.#options.signal.removeEventListener("abort", this.#end);
-    this.#ended.abort();
-    this.#wake();
-  };
-
-  async #keepRenewing(): Promise<void> {
-    const { clock, name } = this.#consumer;
-    for (const { signal } = this.#ended; ;) {
-      await pause(clock, RENEW_MS, signal);
-      if (signal.aborted) return;
-      try {
-        await this.#write(true);
-        if (!this.#options.commitsItself && clock.now() - this.#committedAt > COMMIT_WITHIN_MS) {
-          const problem = `consumer ${name} has committed nothing for ${COMMIT_WITHIN_MS} ms`;
-          const remedy =
-            "Commit the latest processed cursor every few seconds, even if it is the same";
-          throw new GrammeError("TIMED_OUT", problem, { remedy });
-        }
-      } catch (error) {
-        if (isTemporary(error)) continue;
-        this.#error = error as Error;
-        this.#end();
-      }
-    }
-  }
-
-  async #write(isHeld: boolean): Promise<void> {
-    const consumer = this.#consumer;
-    while (this.#stored.state.lease === this.id) {
-      const sentAt = consumer.clock.now();
-      const cursor = this.#done?.cursor ?? this.cursor;
-      const written = await consumer.write(this.#stored, { cursor }, isHeld);
-      this.#stored = written ?? (await consumer.read());
-      if (written === undefined) {
-        this.#committedAt = consumer.clock.now();
-        continue;
-      }
-      this.#validUntil = sentAt + LEASE_MS.owner;
-      this.onRenewed(cursor);
-      return this.#wake();
-    }
-    this.#end();
-  }
 }
 
 export function isTemporary(error: unknown): boolean {

@@ -21,7 +21,7 @@ import * as v from "valibot";
 import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
-import { Lease } from "#src/client/api/named-consumer.ts";
+import { Lease } from "#src/client/api/handlers/consumer-lease.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 

@@ -14,13 +14,14 @@ import { CatalogueClient } from "../catalogue-client.ts";
 import type { Change, EncodedChange } from "../change.ts";
 import type { Changes } from "../changes.ts";
 import { readPage, selectionOf } from "../indexes/index-reader.ts";
-import { type Lease, type NamedConsumer, pause } from "../named-consumer.ts";
+import { type NamedConsumer, pause } from "../named-consumer.ts";
 import { isOutage } from "../queues/job-store.ts";
 import { Queue } from "../queues/queue.ts";
 import type { Job, JobFailure, WorkOptions } from "../queues/queue-contract.ts";
 import { OUTAGE_PAUSE_MS } from "../queues/running-job.ts";
 import { warn, Worker } from "../queues/worker.ts";
 import { changeCodec, digestOf, type FedChange } from "./change-job.ts";
+import { lastLeaseOf, type Lease } from "./consumer-lease.ts";
 import type { ChangeJob, ConsumeOptions } from "./handler-contract.ts";
 import { enqueueOnce } from "./markers.ts";
 
@@ -157,7 +158,7 @@ export class Consumption {
         throw new GrammeError("KIND_MISMATCH", needsLinearizable(bucket.name, "a feed handler"));
       }
       if (id === undefined) continue;
-      const lease = consumer.lease!;
+      const lease = lastLeaseOf(consumer)!;
       let isEnqueued = false;
       // A new feed would repeat a snapshot from its start, so an outage repeats only this batch.
       await this.#untilDone(async () => {

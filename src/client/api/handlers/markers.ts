@@ -18,7 +18,7 @@ import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { toFullKey, type TupleKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
 import type { EncodedChange, SnapshotRead } from "../change.ts";
-import type { Lease } from "../named-consumer.ts";
+import type { Lease } from "./consumer-lease.ts";
 import { newId } from "../queues/job-writes.ts";
 import type { Queue } from "../queues/queue.ts";
 import { startTransaction } from "../run-transaction.ts";
