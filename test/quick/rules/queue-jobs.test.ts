@@ -13,13 +13,13 @@ import { sleep } from "#src/client/request/clock.ts";
 import { type Codec, text } from "#src/client/request/codec.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
 import { json } from "#src/client/request/json-codec.ts";
-import type { UserKey } from "#src/client/request/user-key.ts";
+import { toFullKey, type UserKey } from "#src/client/request/user-key.ts";
 import type { JobState } from "#src/core/commands/job-record.ts";
 import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
-import { addItems, enqueueLengthAt } from "#src/core/protocol/enqueue-items.ts";
+import { addItems, enqueueLengthAt, putItem } from "#src/core/protocol/enqueue-items.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { simulatedStores } from "../../support/scenarios/simulated-store.ts";
 
@@ -856,4 +856,68 @@ test("rule Q11: a final failure commits nothing if its job was canceled meanwhil
     [await finish(db.bucket("data").get("refund")), await list("dead")],
     [undefined, []],
   );
+});
+
+test("rule Q6: a second cancel does not free the key of a job that is stopping", async () => {
+  const { db, queue, finish, enqueue, work, values } = await start();
+  const { backend } = work(never);
+  await enqueue("first").then(() => values());
+  backend.cut = CUT;
+  work();
+  for (const _ of [1, 2]) await finish(db.transaction((tx) => tx.in(queue).cancel(KEY)));
+  await enqueue("second");
+  assert.deepEqual(await values(2_000), ["first"]);
+});
+
+test("rule Q6: a cancel aborts a handler while another partition has no quorum", async (t) => {
+  const { queue, finish, enqueue, work, values, started, until } = await start();
+  work(never);
+  await enqueue("job").then(() => values());
+  const list = Reflect.get(JobStore.prototype, "list");
+  t.mock.method(
+    JobStore.prototype,
+    "list",
+    function (this: JobStore, state: JobState, query: JobQuery) {
+      return query.mayBePartial === true ? list.call(this, state, query) : never();
+    },
+  );
+  await finish(queue.cancel(KEY));
+  await until(900, () => started[0]!.signal.aborted);
+});
+
+test("rule Q8: a job runs behind more merged entries than a worker reads at once", async () => {
+  const { db, queue, finish, enqueue, work, values } = await start(1);
+  await finish(
+    db.transaction((tx) => {
+      for (let at = 0; at < 140; at++) tx.in(queue).enqueue(KEY, "merged");
+    }),
+  );
+  await enqueue("last", {}, ["ada", "other"]);
+  work();
+  assert.deepEqual(await values(1_500), ["merged", "last"]);
+});
+
+test("rule Q9: a put is refused after an enqueue of the same batch", async (t) => {
+  const { finish, enqueue } = await start();
+  const send = t.mock.method(JobStore.prototype, "send");
+  await enqueue("job");
+  const call = send.mock.calls[0]!;
+  const [add] = call.arguments[0] as [AtomicItem];
+  const items = [add, putItem(add.key, { state: "dead", at: 0 })];
+  await assert.rejects(finish((call.this as JobStore).send(items)), /is a queue/);
+});
+
+test("the grant enqueue covers only the list and the trigger of the job's own tenant", () => {
+  const job = {
+    id: "id",
+    value: new Uint8Array(),
+    entryId: "e".repeat(20),
+    priority: 0,
+    ...AT_ONCE,
+  };
+  const items = addItems(toFullKey("jobs", KEY), job);
+  assert.equal(enqueueLengthAt(items, 0), 3);
+  const key = toFullKey("jobs", ["ada", "~gramme", "schedule"]);
+  for (const at of [1, 2])
+    assert.equal(enqueueLengthAt(items.with(at, { ...items[at]!, key }), 0), 0);
 });
