@@ -388,10 +388,11 @@ class QueueRun implements World {
     await this.#run({ key, time: { delayMs: delays[1] }, role: "probe" });
   }
 
-  /** Two enqueues arrive while the job of their key is in the callback of `complete`. */
+  /** Two enqueues arrive while the job of their key is in its handler, or in `complete`. */
   async #probeSuccessor(): Promise<void> {
     const [key, gate] = [this.#newKey("followed"), { isOpen: false }];
-    await this.#run({ key, callsComplete: true, completionWaitsFor: gate, role: "probe" });
+    const waits = this.#random.pick([{ waitsFor: gate }, { completionWaitsFor: gate }]);
+    await this.#run({ key, callsComplete: true, ...waits, role: "probe" });
     await this.time.run(50);
     await this.#enqueue({ key, transaction: "commits" });
     const successor = await this.#enqueue({ key, role: "probe" });
