@@ -918,6 +918,7 @@ test("the grant enqueue covers only the list and the trigger of the job's own te
   const items = addItems(toFullKey("jobs", KEY), job);
   assert.equal(enqueueLengthAt(items, 0), 3);
   const key = toFullKey("jobs", ["ada", "~gramme", "schedule"]);
-  for (const at of [1, 2])
+  for (const at of [1, 2]) {
     assert.equal(enqueueLengthAt(items.with(at, { ...items[at]!, key }), 0), 0);
+  }
 });

@@ -62,8 +62,9 @@ export async function recordFailure(
     const last = record.isFinal ? new JobError(record.error!, { permanent: true }) : error;
     if ("value" in decoded) return failFinally(context, failed, last, decoded.value);
     // The handler of a job that has failed for good must not run again, so it only keeps its lease.
-    if (record.isFinal)
+    if (record.isFinal) {
       return jobs.step({ key, expected, change: { at: jobs.nowMs + settings.leaseMs } });
+    }
   }
   // The random part keeps jobs that have failed together from returning together.
   const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);
