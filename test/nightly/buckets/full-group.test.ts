@@ -68,7 +68,10 @@ async function fillAndShard(options: ClusterOptions, filling: Filling): Promise<
     }
   };
   await Promise.all(Array.from({ length: 16 }, fill));
+  // A compaction after the first refusal can free more space than a few single puts would use.
   await eventually("the error names the group", async () => {
+    refusal = undefined;
+    await fill();
     await assert.rejects(put(next++), /gramme group shard main --dry-run/);
   });
   await eventually("the status names the group", async () => {
