@@ -1,100 +1,29 @@
 /** The rules that keep the promise of a queue. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 import { JobError } from "#src/client/api/queues/job-error.ts";
 import { AT_ONCE, type JobQuery, JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
-import type {
-  Job,
-  JobFailure,
-  JobTime,
-  WorkOptions,
-} from "#src/client/api/queues/queue-contract.ts";
+import type { Job } from "#src/client/api/queues/queue-contract.ts";
 import { sleep } from "#src/client/request/clock.ts";
-import { type Codec, text } from "#src/client/request/codec.ts";
+import { text } from "#src/client/request/codec.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
-import { json } from "#src/client/request/json-codec.ts";
-import { toFullKey, type UserKey } from "#src/client/request/user-key.ts";
+import { toFullKey } from "#src/client/request/user-key.ts";
 import type { JobState } from "#src/core/commands/job-record.ts";
 import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { addItems, enqueueLengthAt, putItem } from "#src/core/protocol/enqueue-items.ts";
-import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { simulatedStores } from "../../support/scenarios/simulated-store.ts";
-
-const KEY = ["ada", "reply"];
-const [LEASE_MS, HOUR_MS] = [30_000, 3_600_000];
-const CUT = { isOneWay: false, drops: true };
-const never = (): Promise<never> => new Promise(() => {});
-
-/** The codec of a worker that does not know the kind of job that starts with "new". */
-const OLD_CODEC: Codec<string> = {
-  ...json<string>(),
-  decode: (bytes) => {
-    const value = json<string>().decode(bytes);
-    return value.startsWith("new") ? assert.fail("unknown kind") : value;
-  },
-};
-
-async function start(tenantLimit?: number) {
-  const jobs = { indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
-  const sim = new Simulation({ seed: 1, nodes: 3, partitions: 16, buckets: { jobs } });
-  const { time, connect, finish } = simulatedStores(sim);
-  await time.run(1_000);
-  const { db } = connect();
-  const queue = db.queue<string>("jobs");
-  /** Every attempt of every worker, in the order of their starts. */
-  const started: Job<string>[] = [];
-  const returns: (() => void)[] = [];
-  /** Returns when the test calls the function with the attempt's position in `returns`. */
-  const held = (): Promise<void> =>
-    new Promise((resolve) => (returns[started.length - 1] = resolve));
-  const work = (
-    handler: (job: Job<string>) => unknown = () => {},
-    options: WorkOptions<UserKey, string> = {},
-    codec?: Codec<string>,
-  ) => {
-    const worker = { ...connect(), failures: [] as JobFailure["type"][] };
-    const onError = ({ type }: JobFailure): unknown => worker.failures.push(type);
-    const run = (job: Job<string>): unknown => (started.push(job), handler(job));
-    void worker.db.queue<string>("jobs", codec).work(run, { onError, ...options });
-    return worker;
-  };
-  const until = async (withinMs: number, isDone: () => boolean): Promise<void> => {
-    await time.run(withinMs, isDone);
-    assert.ok(isDone(), `${String(isDone)} is false after ${withinMs} ms`);
-  };
-  const collect = async <Item>(items: AsyncIterable<Item>): Promise<Item[]> => {
-    const all: Item[] = [];
-    for await (const item of items) all.push(item);
-    return all;
-  };
-  return {
-    ...{ sim, time, db, queue, finish, work, until, started, returns, held },
-    enqueue: (value: string, at?: JobTime, key: UserKey = KEY) =>
-      finish(queue.enqueue(key, value, at)),
-    /** Lets the workers do what they can, and returns the values of all attempts so far. */
-    values: async (ms = 500) => (await time.run(ms), started.map(({ value }) => value)),
-    list: (state: JobState) => finish(collect(queue.list(state))),
-    keys: () => finish(collect(db.bucket("jobs").keys())),
-  };
-}
-
-/** Runs `first` just before the next write of a worker that has `part` in its change. */
-function beforeStep(t: TestContext, part: string, first: () => Promise<unknown>): void {
-  const send = Reflect.get(JobStore.prototype, "send");
-  let isDue = true;
-  async function delayed(this: JobStore, items: readonly AtomicItem[]) {
-    const { input } = (items[0] as { body: { input?: { change?: Uint8Array } } }).body;
-    if (isDue && Buffer.from(input?.change ?? []).includes(part)) {
-      isDue = false;
-      await first();
-    }
-    return send.call(this, items);
-  }
-  t.mock.method(JobStore.prototype, "send", delayed);
-}
+import {
+  beforeStep,
+  CUT,
+  HOUR_MS,
+  KEY,
+  LEASE_MS,
+  never,
+  OLD_CODEC,
+  start,
+} from "../../support/scenarios/simulated-queue.ts";
 
 for (const limit of [undefined, 1, 2]) {
   const withLimit = `with the tenant limit ${limit}`;
