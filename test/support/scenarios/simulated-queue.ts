@@ -5,9 +5,12 @@ import { JobStore } from "#src/client/api/queues/job-store.ts";
 import type {
   Job,
   JobFailure,
+  JobInfo,
   JobTime,
   WorkOptions,
 } from "#src/client/api/queues/queue-contract.ts";
+import type { Queue } from "#src/client/api/queues/queue.ts";
+import type { Store } from "#src/client/api/store.ts";
 import type { Codec } from "#src/client/request/codec.ts";
 import { json } from "#src/client/request/json-codec.ts";
 import type { UserKey } from "#src/client/request/user-key.ts";
@@ -15,10 +18,11 @@ import type { JobState } from "#src/core/commands/job-record.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { simulatedStores } from "./simulated-store.ts";
+import { type SimulatedStores, simulatedStores } from "./simulated-store.ts";
 
-export const KEY = ["ada", "reply"];
-export const [LEASE_MS, HOUR_MS] = [30_000, 3_600_000];
+export const KEY: string[] = ["ada", "reply"];
+export const LEASE_MS = 30_000;
+export const HOUR_MS = 3_600_000;
 export const CUT = { isOneWay: false, drops: true };
 export const never = (): Promise<never> => new Promise(() => {});
 
@@ -31,7 +35,26 @@ export const OLD_CODEC: Codec<string> = {
   },
 };
 
-export async function start(tenantLimit?: number) {
+export interface SimulatedQueue extends Pick<SimulatedStores, "time" | "finish"> {
+  readonly sim: Simulation;
+  readonly db: Store;
+  readonly queue: Queue<string>;
+  readonly started: Job<string>[];
+  readonly returns: (() => void)[];
+  readonly held: () => Promise<void>;
+  readonly work: (
+    handler?: (job: Job<string>) => unknown,
+    options?: WorkOptions<UserKey, string>,
+    codec?: Codec<string>,
+  ) => ReturnType<SimulatedStores["connect"]> & { readonly failures: JobFailure["type"][] };
+  readonly until: (withinMs: number, isDone: () => boolean) => Promise<void>;
+  readonly enqueue: (value: string, at?: JobTime, key?: UserKey) => Promise<void>;
+  readonly values: (ms?: number) => Promise<string[]>;
+  readonly list: (state: JobState) => Promise<JobInfo<string>[]>;
+  readonly keys: () => Promise<UserKey[]>;
+}
+
+export async function start(tenantLimit?: number): Promise<SimulatedQueue> {
   const jobs = { indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
   const sim = new Simulation({ seed: 1, nodes: 3, partitions: 16, buckets: { jobs } });
   const { time, connect, finish } = simulatedStores(sim);
