@@ -46,7 +46,7 @@ export interface JobRecord extends Payload {
   readonly mergedId?: string | undefined;
   /** Whether the job has failed for good, and only `onFinalFailure` has yet to commit. */
   readonly isFinal?: true | undefined;
-  /** Whether the job has ever been claimed. Its value no longer changes then. */
+  /** Whether a handler may have got the job. Its value no longer changes then. */
   readonly isStarted?: true | undefined;
   /** The job that takes this key once this one has ended. */
   readonly successor?: JobRecord | undefined;

@@ -16,6 +16,7 @@ import { CommandFailure } from "./command-failure.ts";
 import type { Command, CommandContext, Implementation } from "./command.ts";
 import {
   decodeRecord,
+  idOf,
   inState,
   JOB_HAS_CHANGED,
   type JobRecord,
@@ -62,7 +63,10 @@ const UPDATE_JOB: Implementation<typeof UPDATE_JOB_SIGNATURE> = {
     // Rule Q5: A renewal whose outcome was unknown may arrive after a later one.
     const isRenewal = stored.state === "running" && changed.state === "running";
     const at = isRenewal ? Math.max(stored.at, changed.at) : changed.at;
-    store(view, inState(changed, changed.state, at), context);
+    const { successor, ...own } = inState(changed, changed.state, at);
+    // Rule Q1: Only a job that has started has a successor, or the next enqueue would drop that.
+    const isMerged = successor !== undefined && own.isStarted !== true;
+    store(view, isMerged ? merged(own, successor) : { ...own, successor }, context);
     return stored.merges ?? 0;
   },
 };
@@ -118,7 +122,7 @@ function merged(earlier: JobRecord | undefined, later: JobRecord): JobRecord {
   const { state, at, entryId, isDelayed } = isLaterFirst ? later : earlier;
   const priority = Math.max(earlier.priority ?? 0, later.priority ?? 0) || undefined;
   const merges = (earlier.merges ?? 0) + 1;
-  const ids = { id: earlier.id, mergedId: later.id };
+  const ids = { id: earlier.id, mergedId: idOf(later) };
   return inState({ ...later, ...ids, entryId, isDelayed, priority, merges }, state, at);
 }
 

@@ -851,3 +851,97 @@ test("the grant enqueue covers only the list and the trigger of the job's own te
     assert.equal(enqueueLengthAt(items.with(at, { ...items[at]!, key }), 0), 0);
   }
 });
+
+test("rule Q12: a value that is merged just before the claim still becomes a dead letter", async (t) => {
+  const { queue, enqueue, work, values, list } = await start();
+  beforeStep(t, '"running"', () => queue.enqueue(KEY, "new"));
+  work(undefined, { undecodableMs: 1_000, onFinalFailure: () => {} }, OLD_CODEC);
+  await enqueue("old");
+  assert.deepEqual(await values(3_000), []);
+  assert.equal((await list("dead")).length, 1);
+});
+
+test("rule Q1: a job that is given back before its handler has got it takes in its successor", async (t) => {
+  const { queue, finish, enqueue, work, values, keys } = await start();
+  let lastId: string | undefined;
+  beforeStep(t, '"running"', () => queue.enqueue(KEY, "new"));
+  beforeStep(t, '"isStarted":null', async () => {
+    for (const value of ["newer", "valid"]) await queue.enqueue(KEY, value, { delayMs: HOUR_MS });
+  });
+  work(({ id }) => (lastId = id), {}, OLD_CODEC);
+  await enqueue("old");
+  assert.deepEqual([await values(3_000), await keys()], [["valid"], []]);
+  assert.deepEqual([typeof lastId, await finish(queue.get(KEY))], ["string", undefined]);
+});
+
+test("rule Q7: retries keep a tenant limit that was lowered while their jobs ran", async () => {
+  const { sim, enqueue, work, values, held, returns } = await start(3);
+  work(async ({ value, attempt }) => {
+    await held();
+    assert.ok(value === "a" || attempt > 1);
+  });
+  for (const value of ["a", "b", "c"]) {
+    await enqueue(value, {}, ["ada", value]);
+    await values();
+  }
+  sim.changeBucket("jobs", { tenantLimit: 1 }, "n1");
+  await values(2_000);
+  for (const at of [1, 2]) returns[at]!();
+  assert.deepEqual(await values(5_000), ["a", "b", "c"]);
+  returns[0]!();
+  assert.deepEqual(await values(), ["a", "b", "c", "b"]);
+});
+
+test("jobs that wait for the end of an outage hold up no other job of their tenant", async () => {
+  const { enqueue, work, values } = await start(2);
+  work(({ value }) => {
+    if (value === "blocked") throw new GrammeError("BUCKET_FULL", "the bucket is full");
+  });
+  for (const at of [1, 2]) await enqueue("blocked", {}, ["ada", at]);
+  await values();
+  await enqueue("other", {}, ["ada", 3]);
+  assert.ok((await values()).includes("other"));
+});
+
+test("rule Q11: a callback that outlasts the lease commits, and the handler does not run again", async () => {
+  const { time, enqueue, work, values, list } = await start();
+  const refuse = (): never => {
+    throw new JobError("refused", { permanent: true });
+  };
+  const onFinalFailure = (): Promise<void> => sleep(2_500, worker.backend.clock);
+  const worker = work(refuse, { leaseMs: 1_000, backoffMs: 0, onFinalFailure });
+  await enqueue("job");
+  await time.run(3_000);
+  assert.deepEqual([await values(), (await list("dead")).length], [["job"], 1]);
+});
+
+test("a new expression does not repeat the time for which the old one has just enqueued", async (t) => {
+  const { queue, finish, work, values, until, started } = await start();
+  await finish(queue.schedule("tick", "*/2 * * * * *", "old"));
+  work();
+  const readTime = Reflect.get(JobStore.prototype, "readTime");
+  let resume!: () => void;
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
+  t.mock.method(JobStore.prototype, "readTime", async function (this: JobStore) {
+    const nowMs = await readTime.call(this);
+    return resumed.then(() => nowMs);
+  });
+  const declared = queue.schedule("tick", "0-58/2 * * * * *", "new");
+  await until(3_000, () => started.length === 1);
+  resume();
+  await finish(declared);
+  assert.deepEqual(await values(1_000), ["old"]);
+});
+
+test("a worker does not check a limit again that its handle has confirmed", async () => {
+  const { sim, db, finish, values } = await start(3);
+  const queue = db.queue<string>("jobs", undefined, { tenantLimit: 3 });
+  await finish(queue.enqueue(KEY, "job"));
+  sim.changeBucket("jobs", { tenantLimit: 5 }, "n1");
+  await values(2_000);
+  const [stop, seen] = [new AbortController(), [] as string[]];
+  await finish(
+    queue.work(({ value }) => (seen.push(value), stop.abort()), { signal: stop.signal }),
+  );
+  assert.deepEqual(seen, ["job"]);
+});

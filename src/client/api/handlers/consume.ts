@@ -75,7 +75,10 @@ export class Consumption {
     this.#queue = new Queue(this.#access);
     const run = (job: Job<unknown>): unknown => handler(job.value as never, job);
     const { signal } = this.#stopping;
-    this.#worker = new Worker(this.#access, 1, run, { ...(ofWork as WorkOptions), signal });
+    this.#worker = new Worker(this.#access, { limit: 1 }, run, {
+      ...(ofWork as WorkOptions),
+      signal,
+    });
   }
 
   async run(): Promise<void> {

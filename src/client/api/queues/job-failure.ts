@@ -69,15 +69,23 @@ export async function recordFailure(
   // The random part keeps jobs that have failed together from returning together.
   const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);
   const pauseMs = delayMs ?? Math.min(settings.backoffMs * factor, BACKOFF_MS_MAX);
-  const retry = { ...fields, state: "delayed", at: jobs.nowMs + Math.ceil(pauseMs) } as const;
-  // Only an ordered job keeps its place in the list of its tenant until its retry.
-  const step =
-    jobs.tenantLimit === 1
-      ? { key, expected, change: retry }
-      : { ...jobs.endOf(key, record, expected), change: { ...retry, entryId: undefined } };
-  if (!(await jobs.step(step))) return false;
+  if (!(await delay(jobs, job, pauseMs, fields))) return false;
   context.report("retry", error, key);
   return true;
+}
+
+/** Ends an attempt, and lets the job wait for the next one. Returns false if it has changed. */
+export function delay(
+  jobs: JobStore,
+  { key, record, expected }: FailedJob,
+  pauseMs: number,
+  fields: JobFields,
+): Promise<boolean> {
+  const change = { ...fields, state: "delayed", at: jobs.nowMs + Math.ceil(pauseMs) } as const;
+  // Only an ordered job keeps its place in the list of its tenant meanwhile.
+  if (jobs.tenantLimit === 1) return jobs.step({ key, expected, change });
+  const freed = jobs.endOf(key, record, expected);
+  return jobs.step({ ...freed, change: { ...change, entryId: undefined } });
 }
 
 export async function makeDeadLetter(
@@ -109,12 +117,18 @@ async function failFinally(
 ): Promise<boolean> {
   const { jobs, settings, onFinalFailure } = context;
   const { key, record, expected } = job;
+  const at = jobs.nowMs + settings.leaseMs;
+  const change = { at, isFinal: true, failures: record.failures, error: record.error } as const;
+  // Rule Q11: If the callback throws or outlasts the lease, it runs again, and the handler does not.
+  if (!(await jobs.step({ key, expected, change }))) return false;
+  // Each expiry extends the lease, so a slow callback could never commit if it depended on that.
+  const final = { ...job, expected: { state: "running", claim: record.claim } } as const;
   try {
     await startTransaction(
       jobs.access,
       (attempt) => attempt,
       (attempt) => {
-        attempt.append(async () => stepItems(deadLetterStep(context, job), true));
+        attempt.append(async () => stepItems(deadLetterStep(context, final), true));
         const failed = { key: toUserKey(key), value, id: idOf(record), error };
         return onFinalFailure!(new Transaction(attempt, jobs.access), failed);
       },
@@ -123,10 +137,6 @@ async function failFinally(
   } catch (thrown) {
     if (hasJobChanged(thrown)) return false;
     if (isOutage(thrown)) throw thrown;
-    // The job stays as if its worker had died, so it fails again when this lease expires.
-    const at = jobs.nowMs + settings.leaseMs;
-    const change = { at, isFinal: true, failures: record.failures, error: record.error } as const;
-    if (!(await jobs.step({ key, expected, change }))) return false;
     context.report("final-failure", thrown, key);
     return true;
   }

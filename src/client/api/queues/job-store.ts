@@ -65,6 +65,14 @@ export interface JobPage {
   readonly lacks?: ((partition: number) => boolean) | undefined;
 }
 
+/**
+ * The tenant limit that a handle states, until the catalogue has shown the same to the handle or to
+ * one of its workers. Infinity states that the queue has no limit.
+ */
+export interface StatedLimit {
+  limit: number | undefined;
+}
+
 /** The last reading of a node's wall time. The other times are those of the monotonic clock. */
 interface TimeReading {
   readonly wallMs: number;
@@ -98,12 +106,10 @@ export class JobStore {
   #declaring: Promise<void> | undefined = undefined;
   #reading: TimeReading | undefined = undefined;
   #readingTime: Promise<void> | undefined = undefined;
-  /** The tenant limit that the handle states, until the catalogue has shown the same. */
-  #statedLimit: number | undefined;
+  readonly #stated: StatedLimit;
 
-  /** A `statedLimit` of Infinity states that the queue has no limit. */
-  constructor(access: BucketAccess<unknown>, statedLimit?: number) {
-    this.#statedLimit = statedLimit;
+  constructor(access: BucketAccess<unknown>, stated: StatedLimit = { limit: undefined }) {
+    this.#stated = stated;
     this.access = access;
     this.clock = clockOf(access.scope);
     const { rows } = access.journals();
@@ -129,15 +135,15 @@ export class JobStore {
     if (isDeclared && this.#confirmLimit()) return undefined;
     return (this.#declaring ??= outsideCallback(() => this.#declare())
       .then(() => {
-        if (!this.#confirmLimit()) throw otherLimit(this, this.#statedLimit!);
+        if (!this.#confirmLimit()) throw otherLimit(this, this.#stated.limit!);
       })
       .finally(() => (this.#declaring = undefined)));
   }
 
   /** Only the first call of a handle checks, so that an operator can change the limit later. */
   #confirmLimit(): boolean {
-    if (this.#statedLimit === (this.tenantLimit ?? Infinity)) this.#statedLimit = undefined;
-    return this.#statedLimit === undefined;
+    if (this.#stated.limit === (this.tenantLimit ?? Infinity)) this.#stated.limit = undefined;
+    return this.#stated.limit === undefined;
   }
 
   get tenantLimit(): number | undefined {
@@ -166,7 +172,7 @@ export class JobStore {
       const problem = `bucket ${access.name} has keys, so it cannot become a queue`;
       throw new GrammeError("KIND_MISMATCH", problem, { remedy: "Give the queue another name" });
     }
-    const tenantLimit = this.#statedLimit === Infinity ? undefined : this.#statedLimit;
+    const tenantLimit = this.#stated.limit === Infinity ? undefined : this.#stated.limit;
     const settings = { indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
     await catalogue!.declare(access.name, settings, access.scope.client);
     await backend.refreshLayout?.();

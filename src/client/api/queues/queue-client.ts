@@ -23,7 +23,7 @@ import type { BucketAccess } from "../buckets/bucket-access.ts";
 import { waitToStart } from "../buckets/declaration.ts";
 import { withValue } from "../listed-entry.ts";
 import { startTransaction } from "../run-transaction.ts";
-import { AT_ONCE, JobStore, type StoredJob } from "./job-store.ts";
+import { AT_ONCE, JobStore, type StatedLimit, type StoredJob } from "./job-store.ts";
 import {
   checkValueSize,
   deadKeyOf,
@@ -52,16 +52,16 @@ const PRIORITY_MAX = 1_000_000;
 
 export class QueueClient {
   readonly #access: BucketAccess<unknown>;
-  readonly #statedLimit: number | undefined;
+  readonly #stated: StatedLimit;
   #store: JobStore | undefined = undefined;
 
   constructor(access: BucketAccess<unknown>, statedLimit?: number) {
     this.#access = access;
-    this.#statedLimit = statedLimit;
+    this.#stated = { limit: statedLimit };
   }
 
   get #jobs(): JobStore {
-    return (this.#store ??= new JobStore(this.#access, this.#statedLimit));
+    return (this.#store ??= new JobStore(this.#access, this.#stated));
   }
 
   async enqueue(userKey: UserKey, encoded: Uint8Array, options: EnqueueOptions): Promise<void> {
@@ -165,12 +165,14 @@ export class QueueClient {
     const key = this.#scheduleKey(name);
     const declared = { cron, timeZone, ...payloadOf(checkValueSize(encoded, key)) };
     await this.#jobs.ready();
-    const first = await nextTimeOf(cron, timeZone, await this.#jobs.readTime());
-    if (first === undefined) throw invalidOption("cron", "an expression with a future time", cron);
-    await this.#change([key], (old) => {
+    await this.#jobs.readTime();
+    await this.#change([key], async (old) => {
+      // The time follows the read, because the old schedule may just have enqueued a job.
+      const at = await nextTimeOf(cron, timeZone, this.#jobs.nowMs);
+      if (at === undefined) throw invalidOption("cron", "an expression with a future time", cron);
       // A process that starts must neither skip a time that is due, nor repeat one.
       const isSame = old?.cron === cron && old.timeZone === timeZone;
-      return [putItem(key, inState(declared, "scheduled", isSame ? old.at : first))];
+      return [putItem(key, inState(declared, "scheduled", isSame ? old.at : at))];
     });
   }
 
@@ -181,7 +183,7 @@ export class QueueClient {
   async work(handler: (job: Job<unknown>) => unknown, options: WorkOptions): Promise<void> {
     refuseInCallback(this.#access.name);
     if (this.#access.scope.isClosed) return;
-    await new Worker(this.#access, this.#statedLimit, handler, options).run();
+    await new Worker(this.#access, this.#stated, handler, options).run();
   }
 
   #cancelItems(key: Key): AtomicItem[] {
@@ -201,7 +203,7 @@ export class QueueClient {
   /** Stores the writes that follow from these records. Returns false if there are none. */
   async #change(
     keys: readonly Key[],
-    itemsOf: (...records: (JobRecord | undefined)[]) => readonly AtomicItem[],
+    itemsOf: (...records: (JobRecord | undefined)[]) => AtomicItem[] | Promise<AtomicItem[]>,
   ): Promise<boolean> {
     await this.#jobs.ready();
     return startTransaction(
@@ -209,7 +211,7 @@ export class QueueClient {
       (attempt) => attempt,
       async (attempt) => {
         const values = await Promise.all(keys.map((key) => attempt.values(key)));
-        const items = itemsOf(...values.map(([stored]) => stored && decodeRecord(stored)));
+        const items = await itemsOf(...values.map(([stored]) => stored && decodeRecord(stored)));
         attempt.append(async () => items);
         return items.length > 0;
       },

@@ -15,15 +15,18 @@ import { pause } from "../named-consumer.ts";
 import { startTransaction } from "../run-transaction.ts";
 import { type StoreTransaction, Transaction } from "../transaction.ts";
 import { JobError } from "./job-error.ts";
-import { type Decoded, type JobContext, messageOf, recordFailure } from "./job-failure.ts";
+import { type Decoded, delay, type JobContext, messageOf, recordFailure } from "./job-failure.ts";
 import { hasJobChanged, isOutage } from "./job-store.ts";
 import { type JobFields, stepItems } from "./job-writes.ts";
 import type { Job } from "./queue-contract.ts";
 
-/** How an attempt has ended. An interruption is not the job's fault, so it uses up no retry. */
+/**
+ * How an attempt has ended. An interruption is not the job's fault, so it uses up no retry. Nor does
+ * an undecodable value, which an enqueue has merged into the job just before its claim.
+ */
 type Outcome =
   | { readonly kind: "returned" }
-  | { readonly kind: "failed" | "interrupted" | "lost"; readonly error: unknown };
+  | { readonly kind: "failed" | "interrupted" | "undecodable" | "lost"; readonly error: unknown };
 
 export const OUTAGE_PAUSE_MS = 1_000;
 const RENEWALS_PER_LEASE = 3;
@@ -72,7 +75,7 @@ export class RunningJob {
     });
     this.#startLeaseTimers();
     if ("value" in decoded) this.#start(handler, decoded.value);
-    else this.interrupt(decoded.error);
+    else this.#end({ kind: "undecodable", error: decoded.error });
     await this.#ended;
     cancelTimeout();
     const isRecorded = await this.#inTurn(() => this.#recordOutcome());
@@ -206,16 +209,17 @@ export class RunningJob {
     const [context, key, record, expected] = [this.#context, this.key, this.#record, this.#claimed];
     const { jobs } = context;
     if (outcome.kind === "returned") return jobs.step(jobs.endOf(key, record, expected));
-    if (outcome.kind === "interrupted") {
-      return jobs.step({ key, expected, change: { state: "ready", at: jobs.nowMs } });
+    if (outcome.kind === "interrupted" || outcome.kind === "undecodable") {
+      // Rule Q12: No handler has got that value, so the job must not wait for a decoder forever.
+      const isStarted = outcome.kind === "interrupted" || undefined;
+      return jobs.step({ key, expected, change: { state: "ready", at: jobs.nowMs, isStarted } });
     }
     const { error } = outcome;
     if (error instanceof JobError || !isOutage(error)) {
       return recordFailure(context, { key, record, expected }, error);
     }
-    const at = jobs.nowMs + OUTAGE_PAUSE_MS;
-    const change = { state: "delayed", at, error: messageOf(error) } as const;
-    const isStored = await jobs.step({ key, expected, change });
+    const fields = { error: messageOf(error) };
+    const isStored = await delay(jobs, { key, record, expected }, OUTAGE_PAUSE_MS, fields);
     if (isStored) context.report("outage", error, key);
     return isStored;
   }

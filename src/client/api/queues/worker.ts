@@ -22,7 +22,7 @@ import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import { AFTER_ALL, entryAt } from "../../../core/model/buckets/index-entry.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
 import { encodePart } from "../../../core/model/keys/tuple.ts";
-import { putItem } from "../../../core/protocol/enqueue-items.ts";
+import { putItem, triggerItem } from "../../../core/protocol/enqueue-items.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-query.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
@@ -49,6 +49,7 @@ import {
   isOutage,
   JobStore,
   type Listed,
+  type StatedLimit,
   type StoredJob,
 } from "./job-store.ts";
 import { asRead, deleteItem, newId, stepItems } from "./job-writes.ts";
@@ -158,7 +159,7 @@ export class Worker implements JobContext {
 
   constructor(
     access: BucketAccess<unknown>,
-    statedLimit: number | undefined,
+    stated: StatedLimit,
     handler: (job: Job<unknown>) => unknown,
     options: WorkOptions,
   ) {
@@ -168,7 +169,7 @@ export class Worker implements JobContext {
     this.#access = access;
     this.#handler = handler;
     this.#options = options;
-    this.jobs = new JobStore(access.whileClosing(), statedLimit);
+    this.jobs = new JobStore(access.whileClosing(), stated);
     this.#signal = new QueueSignal(this.jobs, this.#stopping.signal, () => this.#wakeAll());
     this.#available = new AvailableJobs(this.jobs, {
       stopping: this.#stopping.signal,
@@ -525,7 +526,14 @@ export class Worker implements JobContext {
     }
     // Rule Q5: The condition has the time, so a lease that has been renewed does not expire.
     const expected = asRead(record);
-    if (state === "delayed") return jobs.step({ key, expected, change: { state: "ready" } });
+    if (state === "delayed") {
+      if (record.entryId === undefined) {
+        return jobs.step({ key, expected, change: { state: "ready" } });
+      }
+      // Rule Q7: After a restore or a lower limit, the entry may no longer be among the first.
+      const change = { state: "waiting", isDelayed: undefined } as const;
+      return jobs.step({ key, expected, change, others: [triggerItem(key)] });
+    }
     if (state === "stopping") return jobs.step(jobs.endOf(key, record, expected));
     const problem = "the lease has expired, because the worker has ended, paused or been cut off";
     const error = new GrammeError("TIMED_OUT", problem, { remedy: "", key });
