@@ -7,10 +7,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
-import { Queue, Worker } from "bullmq";
-import { connect, type Queue as GrammeQueue, type Store } from "#src/client/index.ts";
+import { connect, type Queue as GrammeQueue, type Store } from "gramme";
 import { mapConcurrent } from "#src/client/request/map-concurrent.ts";
+import { queuesOf, runBullJobs, runJobs } from "./job-loads.ts";
 import {
   machineAndVersions,
   measuredOf,
@@ -40,30 +39,20 @@ export interface JobsReport {
   readonly latenessMs: ReadonlyMap<string, readonly number[]>;
 }
 
-const JOBS = 3_000;
-const CONCURRENCY = 64;
+/** The compiler takes a large share of the first rounds. */
+const WARM_UP_ROUNDS = 3;
 const WAITING_JOBS = 1_000_000;
 const JOBS_PER_TRANSACTION = 500;
 const TIMED = { jobs: 500, withinMs: 10_000 };
 const DAY_MS = 86_400_000;
 
-/**
- * With `profileDir`, one more round of each kind runs under the profiler and is not counted.
- * `baseline` is another built checkout, whose client and nodes run in the same rounds.
- */
-export async function benchJobs(
-  rounds: number,
-  profileDir?: string,
-  baseline?: string,
-): Promise<JobsReport> {
+/** With `profileDir`, one more round of each kind runs under the profiler and is not counted. */
+export async function benchJobs(rounds: number, profileDir?: string): Promise<JobsReport> {
   const dir = mkdtempSync(join(tmpdir(), "gramme-jobs-"));
   const [gramme, full] = [await startGrammeRedis({ profileDir }), await startGrammeRedis()];
-  const old = baseline === undefined ? undefined : await startGrammeRedis({ checkout: baseline });
   const redis = await startRedis(dir, false);
   const [db, fullDb] = [await connect(gramme.addresses), await connect(full.addresses)];
-  const { grouped, sharded, ordered } = queuesOf(db);
-  const oldDb = old && (await connectWith(baseline!, old.addresses));
-  const oldQueues = oldDb ? Object.entries(queuesOf(oldDb)) : [];
+  const { group: grouped, sharded, ordered } = queuesOf(db);
   const crowded = fullDb.group("jobs").queue("crowded");
   const bullOn = (store: RedisStore) => (round: number) => runBull(store, `{jobs${round}}`, round);
   const contenders = new Map<string, (round: number) => Promise<Result>>([
@@ -72,11 +61,7 @@ export async function benchJobs(
     ["The same, with 1,000,000 delayed jobs", () => runQueue(full, crowded)],
     ["The same, ordered", () => runQueue(gramme, ordered)],
     ["Sharded queue", () => runQueue(gramme, sharded)],
-    ...oldQueues.map(
-      ([name, queue]) => [`The baseline, ${name}`, () => runQueue(old!, queue)] as const,
-    ),
     ["BullMQ on Gramme", bullOn(gramme)],
-    ...(old ? [["BullMQ on the baseline", bullOn(old)] as const] : []),
     ["BullMQ on Redis", bullOn(redis)],
   ]);
   const results = new Map([...contenders.keys()].map((name): [string, Result[]] => [name, []]));
@@ -86,11 +71,11 @@ export async function benchJobs(
       ["Sharded", await latenessOf(sharded)],
     ]);
     await addDelayedJobs(fullDb, crowded);
-    // The first round is the warm-up. The clients of BullMQ use another node in each round.
-    for (let round = 0; round <= rounds; round++) {
+    // The clients of BullMQ use another node in each round.
+    for (let round = 0; round < WARM_UP_ROUNDS + rounds; round++) {
       for (const [name, run] of round % 2 === 0 ? contenders : [...contenders].toReversed()) {
         const result = await run(round);
-        if (round > 0) results.get(name)!.push(result);
+        if (round >= WARM_UP_ROUNDS) results.get(name)!.push(result);
       }
     }
     if (profileDir !== undefined) {
@@ -104,24 +89,10 @@ export async function benchJobs(
     }));
     return { cells, latenessMs };
   } finally {
-    await Promise.all([db.close(), fullDb.close(), oldDb?.close()]);
-    await Promise.all([gramme, full, old, redis].map(async (store) => store?.stop()));
+    await Promise.all([db.close(), fullDb.close()]);
+    await Promise.all([gramme, full, redis].map((store) => store.stop()));
     rmSync(dir, { recursive: true });
   }
-}
-
-function queuesOf(db: Store): Record<"grouped" | "sharded" | "ordered", GrammeQueue<unknown>> {
-  return {
-    grouped: db.group("jobs").queue("grouped"),
-    sharded: db.queue("sharded"),
-    ordered: db.group("jobs").queue("ordered", undefined, { ordered: true }),
-  };
-}
-
-/** Half of a queue's work is in the client, so the baseline needs its own. */
-async function connectWith(checkout: string, addresses: readonly string[]): Promise<Store> {
-  const url = pathToFileURL(join(checkout, "dist/client/index.js")).href;
-  return ((await import(url)) as { connect: typeof connect }).connect(addresses);
 }
 
 export function formatJobs({ cells, latenessMs }: JobsReport): string {
@@ -153,22 +124,19 @@ export function publishJobs(report: JobsReport, rounds: number): void {
   replaceResults("jobs", [formatJobs(report), conditions]);
 }
 
-/** The jobs have 100 tenants. The time ends when the last completion is stored. */
-async function runQueue(
-  { pids }: RedisStore,
-  queue: GrammeQueue<unknown>,
-  workers = 1,
-): Promise<Result> {
+function runQueue(store: RedisStore, queue: GrammeQueue<unknown>, workers = 1): Promise<Result> {
+  return measure(store, () => runJobs(queue, workers));
+}
+
+function runBull(store: RedisStore, name: string, round: number): Promise<Result> {
+  return measure(store, () => runBullJobs(name, store.ports[round % store.ports.length]!));
+}
+
+async function measure({ pids }: RedisStore, run: () => Promise<number>): Promise<Result> {
   const [startedAt, cpuBefore] = [performance.now(), cpuMicroseconds(pids)];
-  const numbers = [...Array(JOBS).keys()];
-  await mapConcurrent(numbers, (job) => queue.enqueue([job % 100, job], {}), CONCURRENCY);
-  const stop = new AbortController();
-  let count = 0;
-  const options = { concurrency: CONCURRENCY / workers, signal: stop.signal };
-  const handler = (): unknown => ++count === JOBS && stop.abort();
-  await Promise.all(Array.from({ length: workers }, () => queue.work(handler, options)));
-  const rate = (JOBS * 1_000) / (performance.now() - startedAt);
-  return { rate, cpuUs: (cpuMicroseconds(pids) - cpuBefore) / JOBS };
+  const jobs = await run();
+  const rate = (jobs * 1_000) / (performance.now() - startedAt);
+  return { rate, cpuUs: (cpuMicroseconds(pids) - cpuBefore) / jobs };
 }
 
 async function addDelayedJobs(db: Store, queue: GrammeQueue<unknown>): Promise<void> {
@@ -198,27 +166,4 @@ async function latenessOf(queue: GrammeQueue<unknown>): Promise<number[]> {
   }
   await worker;
   return latenessMs.sort((one, other) => one - other);
-}
-
-async function runBull({ ports, pids }: RedisStore, name: string, round: number): Promise<Result> {
-  const connection = { host: "127.0.0.1", port: ports[round % ports.length]! };
-  const queue = new Queue(name, { connection });
-  const options = { connection, concurrency: CONCURRENCY, autorun: false };
-  const worker = new Worker(name, async () => {}, options);
-  await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);
-  const [startedAt, cpuBefore] = [performance.now(), cpuMicroseconds(pids)];
-  let [added, completed] = [0, 0];
-  await Promise.all(
-    Array.from({ length: CONCURRENCY }, async () => {
-      while (added++ < JOBS) await queue.add("job", {});
-    }),
-  );
-  await new Promise<void>((resolve, reject) => {
-    worker.on("error", reject).on("completed", () => ++completed === JOBS && resolve());
-    worker.run().catch(reject);
-  });
-  const rate = (JOBS * 1_000) / (performance.now() - startedAt);
-  const cpuUs = (cpuMicroseconds(pids) - cpuBefore) / JOBS;
-  await Promise.all([queue.close(), worker.close()]);
-  return { rate, cpuUs };
 }

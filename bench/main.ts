@@ -1,8 +1,9 @@
 /** Entry point of `npm run bench`. bench/README.md describes the benchmarks and their flags. */
 import { parseArgs } from "node:util";
+import { benchBaseline } from "./baseline/baseline.ts";
+import { LOADS } from "./baseline/loads.ts";
 import { benchSize, formatSizes, publishSizes, type SizeResult } from "./cluster-sizes.ts";
 import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from "./commands.ts";
-import { benchDynamo } from "./dynamo/dynamo.ts";
 import { benchEmbedded, formatEmbedded, publishEmbedded } from "./embedded/embedded.ts";
 import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
@@ -77,12 +78,10 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const isStandard = chosen.length === 0 && !omitsRedis && baseline === undefined;
     if (isRecorded && isStandard) publishCommands(results, own);
   },
-  async dynamo() {
+  async baseline() {
     const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 1) };
-    const baseline = values.baseline ?? fail("dynamo needs --baseline");
-    for (const place of select(chosen, ["cluster", "embedded"])) {
-      console.log(await benchDynamo(place, baseline, own));
-    }
+    const baseline = values.baseline ?? fail("this benchmark needs --baseline");
+    console.log(await benchBaseline(select(chosen, Object.keys(LOADS)), baseline, own));
   },
   async embedded() {
     const { baseline, "cpu-prof": profileDir } = values;
@@ -96,9 +95,9 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   },
   async jobs() {
     const rounds = flag("rounds", 5);
-    const report = await benchJobs(rounds, values["cpu-prof"], values.baseline);
+    const report = await benchJobs(rounds, values["cpu-prof"]);
     console.log(formatJobs(report));
-    if (isRecorded && values.baseline === undefined) publishJobs(report, rounds);
+    if (isRecorded) publishJobs(report, rounds);
   },
   async transactions() {
     const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 1) };

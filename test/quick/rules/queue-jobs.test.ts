@@ -939,6 +939,7 @@ test("a worker does not check a limit again that its handle has confirmed", asyn
   await finish(queue.enqueue(KEY, "job"));
   sim.changeBucket("jobs", { tenantLimit: 5 }, "n1");
   await values(2_000);
+  await finish(queue.get(KEY));
   const [stop, seen] = [new AbortController(), [] as string[]];
   await finish(
     queue.work(({ value }) => (seen.push(value), stop.abort()), { signal: stop.signal }),
