@@ -9,7 +9,7 @@ import { DEVICE_FULL_BYTES } from "../../core/storage/disk.ts";
 import type { Engine } from "../../core/storage/engine.ts";
 import type { MemoryBudget } from "./memory-budget.ts";
 import type { Shortage } from "../../core/node/condition.ts";
-import { addsData } from "../../core/protocol/adds-data.ts";
+import { addsData, drainsQueue } from "../../core/protocol/adds-data.ts";
 import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 
 import type { IdentityStore } from "./host-deps.ts";
@@ -88,7 +88,8 @@ export class FreeSpace {
     const node = this.#deps.node();
     const full = new Map(this.#deps.fullPeers());
     if (shortage !== null) full.set(node.id, shortage);
-    if (this.#needsNoMemory(request)) {
+    // Each replica applies its higher memory limit to the steps of workers.
+    if (drainsQueue(node.layout.catalogue, request) || this.#needsNoMemory(request)) {
       for (const [id, lack] of full) if (lack === "memory") full.delete(id);
     }
     return node.checkSpace(request, full);

@@ -7,8 +7,10 @@ import { test, type TestContext } from "node:test";
 import { LogEngine } from "#src/core/storage/log-engine/log-engine.ts";
 import { Term } from "#src/core/commit-log/term.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
-import { connect, text } from "#src/index.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { bytes, connect, JobError, type Store, text } from "#src/index.ts";
 import { resolveSettings } from "#src/server/config/node-settings.ts";
+import { eventually } from "../../support/eventually.ts";
 import { LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";
 
 const MIB = 1024 * 1024;
@@ -56,9 +58,9 @@ class LogCluster {
   }
 
   /** Stores keys on the first node until they take this much of its memory. */
-  async fill(bytes: number): Promise<void> {
+  async fill(rowBytes: number): Promise<void> {
     const node = this.cluster.nodes[0]!;
-    while (node.status().memory.rowBytes < bytes) {
+    while (node.status().memory.rowBytes < rowBytes) {
       const keys = this.keysOfFirst("test", 50, FILLER);
       await Promise.all(keys.map((key) => put(node.host, key, Uint8Array.of(1))));
     }
@@ -111,6 +113,106 @@ for (const [through, count] of [
     for (const key of accounts) assert.equal(await locks.get(key), "2");
     await until("no scope is held", () => logs.heldScopes().length === 0);
     assert.equal(ended.mock.callCount(), 0, "no term has ended");
+  });
+}
+
+/** Lets rows take 43 % of the memory of each node, which is above the limit for clients. */
+async function fillAll(cluster: LocalCluster, db: Store): Promise<void> {
+  const filler = db.bucket("filler", bytes);
+  for (let at = 0; at < 200; at++) await filler.put(`${at}`, new Uint8Array(50_000));
+  for (const [index, node] of cluster.nodes.entries()) {
+    const maxMemory = Math.floor(node.status().memory.rowBytes / 0.43);
+    node.reload(resolveSettings({ ...cluster.settings(index), maxMemory }));
+  }
+  await until("the nodes are known to be full", () =>
+    cluster.nodes.every(
+      ({ host }) =>
+        host.space.check(clientRequest({ operation: "put", key: keyOf("filler", "new") })) !==
+        undefined,
+    ),
+  );
+}
+
+test("full memory: the writes of workers stop at the higher limit", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { replicas: 1, partitions: 16 } });
+  const db = await connect(cluster.addresses, CLIENT);
+  t.after(() => db.close().then(() => cluster.stop()));
+  await db.queue("jobs").stats();
+  await fillAll(cluster, db);
+  const [letters, value] = [db.bucket("jobs", bytes), new Uint8Array(50_000)];
+  let count = 0;
+  await assert.rejects(async () => {
+    for (; count < 200; count++) {
+      await letters.put([count, "~gramme", "dead"], value, { retries: 0 });
+    }
+  });
+  const { rowBytes, limitBytes } = cluster.nodes[0]!.status().memory;
+  assert.ok(count > 0 && rowBytes < 0.51 * limitBytes, `${count} writes`);
+  await eventually("a delete", () => letters.delete([0, "~gramme", "dead"]));
+});
+
+test("full memory: a schedule that is refused holds up no job of its partition", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { replicas: 1, partitions: 16 } });
+  const db = await connect(cluster.addresses, CLIENT);
+  t.after(() => db.close().then(() => cluster.stop()));
+  const queue = db.group("main").queue<number>("jobs");
+  await queue.schedule("tick", "* * * * * *", -1);
+  await Promise.all(Array.from({ length: 100 }, (_, at) => queue.enqueue(`${at}`, at)));
+  await fillAll(cluster, db);
+  const [stop, refused, seen] = [new AbortController(), Promise.withResolvers(), [] as number[]];
+  const done = queue.work(({ value }) => refused.promise.then(() => seen.push(value)), {
+    concurrency: 1,
+    onError: refused.resolve,
+    signal: stop.signal,
+  });
+  await eventually("the jobs have run", async () => assert.equal(seen.length, 100)).finally(() =>
+    stop.abort(),
+  );
+  await done;
+  assert.ok(!seen.includes(-1));
+});
+
+for (const [kind, options] of [
+  ["a plain", {}],
+  ["a limited", { tenantLimit: 2 }],
+  ["an ordered", { ordered: true }],
+] as const) {
+  test(`full memory: ${kind} queue refuses enqueues, and drains`, async (t) => {
+    const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+    const db = await connect(cluster.addresses, CLIENT);
+    t.after(() => db.close().then(() => cluster.stop()));
+    const queue = db.queue<string>("jobs", undefined, options);
+    for (const value of ["ends", "retries", "fails", "renews"]) {
+      await Promise.all([queue.enqueue(value, value), queue.enqueue(["ada", value], value)]);
+    }
+    await fillAll(cluster, db);
+    const refusal = { code: "OUT_OF_MEMORY" };
+    await assert.rejects(queue.enqueue(["ada", "new"], "new"), refusal);
+    await assert.rejects(queue.schedule("daily", "0 0 * * *", "new"), refusal);
+
+    const [stop, failures] = [new AbortController(), [] as string[]];
+    const done = queue.work(
+      async ({ key, value, attempt }) => {
+        if (value === "fails") throw new JobError("it fails", { permanent: true });
+        if (value === "retries" && attempt === 1) throw new Error("it fails once");
+        if (value !== "renews") return;
+        const { at } = (await queue.get(key))!;
+        await eventually("a renewal", async () => assert.ok((await queue.get(key))!.at > at));
+      },
+      {
+        backoffMs: 1,
+        leaseMs: 3_000,
+        onError: ({ type }) => failures.push(type),
+        signal: stop.signal,
+      },
+    );
+    await eventually("the queue has drained", async () => {
+      const left = Object.entries((await queue.stats()).counts).filter(([, count]) => count > 0);
+      assert.deepEqual(left, [["dead", 2]]);
+    }).finally(() => stop.abort());
+    await done;
+    assert.deepEqual(failures.sort(), ["dead-letter", "dead-letter", "retry", "retry"]);
+    await assert.rejects(queue.enqueue("new", "new"), refusal);
   });
 }
 

@@ -91,7 +91,10 @@ export class AvailableJobs {
 
   /** A record that is invalid or too large must not stop the other jobs of its partition. */
   #onError(error: unknown, key: Key): void {
-    if (isOutage(error)) void this.#awaitPartition(key, OUTAGE_PAUSE_MS);
+    // Full memory refuses only the enqueue of a schedule, and the other jobs must go on to free it.
+    if (GrammeError.is(error, "OUT_OF_MEMORY")) {
+      void this.#await("scheduled", async () => {}, OUTAGE_PAUSE_MS);
+    } else if (isOutage(error)) void this.#awaitPartition(key, OUTAGE_PAUSE_MS);
     else if (GrammeError.is(error) && !JOB_ERRORS.includes(error.code)) {
       return this.#owner.onFailure(error);
     }
