@@ -15,8 +15,9 @@
  *                 · isIsolated (u8)
  *     former      the partition plus 1 (u16) · logFenceMs (varint)
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
- *                 empty text · 1 (u8) and the five settings of a new kind, or 0 · ifEmpty (u8)
+ *                 empty text · 1 (u8) and the five settings of a new kind, or 0 · ifEmpty
  *                 · startedAt, stageAt (varint)
+ *     ifEmpty     0, 1, or for a new queue 2 plus its tenant limit (varint)
  *     failure     reason u8, and unless that is 0, the node
  *
  * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
@@ -24,6 +25,7 @@
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
+  type BucketMove,
   type BucketPlacement,
   Catalogue,
   type CatalogueEntry,
@@ -136,6 +138,10 @@ function readFlag(reader: ByteReader): boolean {
   return readChoice(reader, [true]) ?? false;
 }
 
+function ifEmptyOf(code: number): Pick<BucketMove, "ifEmpty" | "queueLimit"> {
+  return code < 2 ? { ifEmpty: code === 1 } : { ifEmpty: true, queueLimit: code - 2 };
+}
+
 function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
   const { partition = -1, movedAt, endedAt, logFenceMs, former, move, failure } = placement;
   writer.u16(partition + 1);
@@ -151,7 +157,7 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
     writer.binary(move.group ?? "");
     writer.u8(Number(move.newKind !== undefined));
     if (move.newKind !== undefined) writeKindSettings(writer, move.newKind);
-    writer.u8(Number(move.ifEmpty));
+    writer.varint(move.queueLimit === undefined ? Number(move.ifEmpty) : 2 + move.queueLimit);
     writer.varint(move.startedAt);
     writer.varint(move.stageAt);
   }
@@ -172,7 +178,7 @@ function readPlacement(reader: ByteReader): BucketPlacement {
     partition: readPartition(reader),
     group: readNameOrNone(reader) || undefined,
     newKind: readFlag(reader) ? readKindSettings(reader) : undefined,
-    ifEmpty: readFlag(reader),
+    ...ifEmptyOf(reader.varint()),
     stage,
     startedAt: reader.varint(),
     stageAt: reader.varint(),

@@ -22,7 +22,7 @@ import {
   CONSUMERS_BUCKET,
   KIND_SETTINGS,
 } from "../../core/model/buckets/catalogue.ts";
-import { QUEUE_INDEX } from "../../core/model/buckets/index-definition.ts";
+import { isQueue, QUEUE_INDEX } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/keys/key.ts";
 import {
   checkTuple,
@@ -143,10 +143,16 @@ export interface BucketChange {
   readonly ifEmpty?: boolean | undefined;
 }
 
+export function statesQueue({ indexes }: BucketSettingsChange): boolean {
+  const index = indexes?.[QUEUE_INDEX];
+  return !!index && isQueue({ indexes: { [QUEUE_INDEX]: index } });
+}
+
 /**
  * Returns the grants with which a token can make the change without `admin`, if there are any. Such
  * a change only adds: `ifEmpty` keeps it from altering a bucket or queue that exists, and an index
- * can be added at any time. The check needs no layout, so an outdated one cannot mislead it.
+ * other than that of a queue can be added at any time. The check needs no layout, so an outdated
+ * one cannot mislead it.
  */
 export function grantsToDeclare({ bucket, change, ifEmpty }: BucketChange): Grant[] | undefined {
   const { indexes = {}, ...settings } = change;
@@ -157,6 +163,7 @@ export function grantsToDeclare({ bucket, change, ifEmpty }: BucketChange): Gran
   if (!isDeclaration || indexes === null || Object.values(indexes).includes(null)) return undefined;
   // Either of these would make the nodes refuse the writes of workers or consumers.
   if (indexes[QUEUE_INDEX]?.unique === true || bucket === CONSUMERS_BUCKET) return undefined;
+  if (statesQueue(change) && ifEmpty !== true) return undefined;
   const grants: Grant[] = [{ permission: "declare", prefix: `${bucket}/` }];
   if (change.group) grants.push({ permission: "group", prefix: `${change.group}/` });
   return grants;

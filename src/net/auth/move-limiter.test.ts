@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Catalogue } from "../../core/model/buckets/catalogue.ts";
+import { QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
 import { MoveLimiter } from "./move-limiter.ts";
 
 test("move limiter: a canceled move counts for a minute, and a completed one does not", () => {
@@ -21,6 +22,8 @@ test("move limiter: a canceled move counts for a minute, and a completed one doe
   for (const bucket of ["full", "other"]) {
     assert.equal(start("app", 1_000, bucket, catalogue)?.retryAfterMs, 59_000);
   }
+  const queue = { bucket: "mails", change: { indexes: QUEUE_INDEXES }, ifEmpty: true };
+  assert.equal(limiter.tryAcquire("app", 1_000, queue, catalogue)?.code, "OVERLOADED");
   assert.equal(start("other", 1_000, "full", catalogue), undefined);
   assert.equal(start("app", 60_000, "full", catalogue), undefined);
 });

@@ -5,7 +5,7 @@
  */
 import type { Catalogue } from "../../core/model/buckets/catalogue.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
-import type { BucketChange } from "./grant.ts";
+import { type BucketChange, statesQueue } from "./grant.ts";
 
 const MOVES_MAX = 16;
 const WINDOW_MS = 60_000;
@@ -27,7 +27,7 @@ export class MoveLimiter {
     { bucket, change }: BucketChange,
     catalogue: Catalogue,
   ): Failed | undefined {
-    if (change.kind === undefined && change.group === undefined) return undefined;
+    if ((change.kind ?? change.group) === undefined && !statesQueue(change)) return undefined;
     const { endedAt: after } = catalogue.placementOf(bucket);
     const moves = (this.#byToken.get(token) ?? []).filter((each) => {
       return now < each.startedMs + WINDOW_MS && catalogue.movedAt(each.bucket) <= each.after;

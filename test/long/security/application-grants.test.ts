@@ -150,7 +150,8 @@ test("queue grant: it moves no keys, and changes nothing else", async () => {
     ["mails", { indexes: { queue: { ...QUEUE_INDEXES["queue"]!, unique: true } } }],
     ["mails", { indexes: null }],
     ["other-index", { indexes: { queue: null } }],
-    ["mails2", { indexes: QUEUE_INDEXES }],
+    ["full", { indexes: QUEUE_INDEXES }],
+    ["mails2", { indexes: QUEUE_INDEXES }, true],
     ["mails2", { group: "main" }, true],
   ];
   const isForbidden = (error: unknown): boolean => GrammeError.is(error, "FORBIDDEN");
@@ -168,6 +169,9 @@ test("queue grant: it moves no keys, and changes nothing else", async () => {
       const result = await client.admin(undefined, "bucket.change", params);
       assert.match(JSON.stringify(result), /"rejected".*already exists/);
     }
+    // This skips the listing with which a queue's handle looks for keys.
+    const declared = new CatalogueClient(client).declare("full", { indexes: QUEUE_INDEXES });
+    await assert.rejects(declared, { code: "KIND_MISMATCH", message: /has keys/ });
     const awaited = client.admin(undefined, "bucket.await", { bucket: "mails2", epoch: 0 });
     await assert.rejects(awaited, isForbidden);
   } finally {
@@ -175,8 +179,9 @@ test("queue grant: it moves no keys, and changes nothing else", async () => {
   }
   await assert.rejects(db.bucket("mails2").get("a"), isForbidden);
   assert.deepEqual([all.bucket("full").settings(), await all.bucket("full").get("a")], [{}, 1]);
-  const declared = await call(worker, "buckets/settings/settings", { indexes: QUEUE_INDEXES });
-  assert.equal(declared.status, 200);
+  await all.bucket("full").put("a", 2);
+  const indexes = { byName: { paths: ["name"] } };
+  assert.equal((await call(worker, "buckets/settings/settings", { indexes })).status, 200);
 });
 
 test("queue grant: only a token that may read a queue sees its keys", async () => {

@@ -190,6 +190,8 @@ export interface BucketMove {
   readonly newKind: KindSettings | undefined;
   /** Whether a live key cancels the move. */
   readonly ifEmpty: boolean;
+  /** Set if the switch makes the bucket a queue. It is the queue's tenant limit, or 0 for none. */
+  readonly queueLimit?: number | undefined;
   readonly stage: (typeof MOVE_STAGES)[number];
   readonly startedAt: number;
   readonly stageAt: number;

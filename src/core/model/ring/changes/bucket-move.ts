@@ -22,6 +22,7 @@ import {
   type KindSettings,
   type MoveFailure,
 } from "../../buckets/catalogue.ts";
+import { isQueue, QUEUE_INDEXES } from "../../buckets/index-definition.ts";
 import { type Key, keyspace } from "../../keys/key.ts";
 import { Layout } from "../layout.ts";
 import { movesKeys, partitionFor } from "../groups.ts";
@@ -35,6 +36,10 @@ const FORMER_PLACEMENTS_MAX = 8;
 export function needsMove(catalogue: Catalogue, bucket: string, wanted: Catalogue): boolean {
   if (wanted.kindOf(bucket) !== catalogue.kindOf(bucket)) return true;
   return movesKeys(catalogue, bucket, wanted.groupOf(bucket));
+}
+
+export function becomesQueue(catalogue: Catalogue, bucket: string, wanted: Catalogue): boolean {
+  return isQueue(wanted.get(bucket)) && !isQueue(catalogue.get(bucket));
 }
 
 /**
@@ -61,11 +66,13 @@ export function withMoveStarted(
   }
   const at = layout.epoch + 1;
   const keepsKind = wanted.kindOf(bucket) === catalogue.kindOf(bucket);
+  const isNewQueue = ifEmpty && becomesQueue(catalogue, bucket, wanted);
   const move: BucketMove = {
     partition: partitionFor(layout, bucket, wanted.groupOf(bucket)),
     group: wanted.namedGroupOf(bucket),
     newKind: keepsKind ? undefined : changedSettings({}, kindChangeTo(wanted.get(bucket) ?? {})),
     ifEmpty,
+    ...(isNewQueue && { queueLimit: wanted.get(bucket)!.tenantLimit ?? 0 }),
     stage: "copying",
     startedAt: at,
     stageAt: at,
@@ -77,7 +84,7 @@ export function withMoveStarted(
     };
   }
   for (const each of bucketsMovingWith(started, bucket)) {
-    const own = each === bucket ? move : { ...move, newKind: undefined };
+    const own = each === bucket ? move : { ...move, newKind: undefined, queueLimit: undefined };
     const settings = settingsAfter(catalogue, each, own);
     if ("problem" in settings) return settings;
   }
@@ -181,13 +188,15 @@ export function targetOf({ catalogue, partitioner }: Layout, key: Key): number |
 function settingsAfter(
   catalogue: Catalogue,
   bucket: string,
-  { partition, group, newKind }: BucketMove,
+  { partition, group, newKind, queueLimit }: BucketMove,
 ): Catalogue | { readonly problem: string } {
   const isDefault = group === Catalogue.EMPTY.groupOf(bucket);
   const kindChange = newKind && kindChangeTo(newKind);
   const sharded = group !== undefined && partition === undefined;
+  const isNewQueue = queueLimit !== undefined && !isQueue(catalogue.get(bucket));
   return catalogue.with(bucket, {
     ...kindChange,
+    ...(isNewQueue && { indexes: QUEUE_INDEXES, tenantLimit: queueLimit || null }),
     group: isDefault ? null : (group ?? false),
     sharded,
   });

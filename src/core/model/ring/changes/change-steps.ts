@@ -10,7 +10,7 @@
  * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../../base/assert.ts";
-import { needsMove, withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
+import { becomesQueue, needsMove, withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
 import { type BucketSettingsChange, Catalogue } from "../../buckets/catalogue.ts";
 import type { LayoutChange, MoveStage, PartitionMove } from "./layout-change.ts";
 import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "./layout-change.ts";
@@ -182,8 +182,10 @@ export function withBucketSettings(
   const problem = catalogue.checkQuorums(replicas, bucket);
   if (problem !== undefined) return { problem };
   const changesGroup = catalogue.namedGroupOf(bucket) !== before.namedGroupOf(bucket);
-  // Rule M18: Only a move detects keys, so a declaration needs one even for a sharded group.
-  const mustMove = needsMove(before, bucket, catalogue) || (ifEmpty && changesGroup);
+  // Rule M18: Only a move detects keys, so a declaration needs one even for a sharded group,
+  // and for a queue, which would refuse the writes of those keys.
+  const createsBucket = ifEmpty && (changesGroup || becomesQueue(before, bucket, catalogue));
+  const mustMove = needsMove(before, bucket, catalogue) || createsBucket;
   const mustBeEmpty = ifEmpty || layout.change !== undefined;
   // The switch of a move sets the group, so even a group that needs no move must wait for it.
   const mustWait = mustMove || changesGroup;
