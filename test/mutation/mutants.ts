@@ -54,7 +54,7 @@ export function instrument(path: string, source: string, mutants: Mutant[]): str
   const text = new Instrumenter(path, source, mutants).print(program, scope);
   const { code, errors } = transformSync(path, text, { tsconfig: false });
   if (errors.length > 0) throw new Error(`${path} does not compile: ${errors[0]!.message}`);
-  return code.replaceAll(/(from "[^"]*)\.ts"/g, '$1.js"');
+  return code.replaceAll(/((?:from |import\()"[^"]*)\.ts"/g, '$1.js"');
 }
 
 export function hashOf(text: string): string {

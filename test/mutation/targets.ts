@@ -18,7 +18,13 @@ export const TARGETS: readonly Target[] = [
     sources: [
       "src/client/api/queues/job-failure.ts",
       "src/client/api/queues/job-order.ts",
+      "src/client/api/queues/job-store.ts",
+      "src/client/api/queues/job-writes.ts",
+      "src/client/api/queues/queue-client.ts",
+      "src/client/api/queues/queue.ts",
+      "src/client/api/queues/schedules.ts",
       "src/core/commands/job",
+      "src/core/protocol/enqueue-items.ts",
     ],
     tests: ["test/quick/rules/queue-"],
   },
