@@ -16,17 +16,29 @@ import {
   JobStore,
   type StoredJob,
 } from "#src/client/api/queues/job-store.ts";
-import { deadKeyOf, type JobFields, shownKeyOf } from "#src/client/api/queues/job-writes.ts";
+import {
+  asRead,
+  deadKeyOf,
+  type JobFields,
+  shownKeyOf,
+} from "#src/client/api/queues/job-writes.ts";
 import { QueueClient } from "#src/client/api/queues/queue-client.ts";
 import type { JobTime } from "#src/client/api/queues/queue-contract.ts";
 import { Queue } from "#src/client/api/queues/queue.ts";
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
 import { Worker } from "#src/client/api/queues/worker.ts";
+import { TransactionAttempt } from "#src/client/api/transaction-attempt.ts";
 import type { CallRetries } from "#src/client/request/call-retries.ts";
 import { sleep } from "#src/client/request/clock.ts";
+import { bytes } from "#src/client/request/codec.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
-import { isInCallback, runCallback } from "#src/client/request/running-callback.ts";
+import {
+  isInCallback,
+  outsideCallback,
+  runCallback,
+} from "#src/client/request/running-callback.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
+import { Random } from "#src/core/base/random.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { callOf, type CommandCall } from "#src/core/commands/command.ts";
 import { JOB_HAS_CHANGED, type JobRecord, type JobState } from "#src/core/commands/job-record.ts";
@@ -34,6 +46,7 @@ import { type NewJob, READ_RANGE_SIGNATURE } from "#src/core/commands/signatures
 import { type BucketSettings, Catalogue, TTL_MS_MAX } from "#src/core/model/buckets/catalogue.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { Key } from "#src/core/model/keys/key.ts";
+import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import {
   addItems,
   entryItems,
@@ -51,7 +64,7 @@ import { HOUR_MS, never, start } from "../../support/scenarios/simulated-queue.t
 await nextTimeOf("* * * * *", "UTC", 0);
 
 const keyOf = (name: string): Key => toFullKey("jobs", ["ada", name]);
-const A = keyOf("a");
+const [A, USER_KEY] = [keyOf("a"), ["ada", "a"]];
 const [LIST, TRIGGER] = [internalKey(A, "order"), internalKey(A, "trigger")];
 const TENANT = tenantHashOf(A)!;
 const entryOf = (name: string): string => name.padEnd(20);
@@ -94,7 +107,7 @@ async function open(t: TestContext, tenantLimit?: number) {
 
 // The list of a tenant
 
-async function openList(t: TestContext, tenantLimit: number) {
+async function openList(t: TestContext, tenantLimit?: number) {
   const store = await open(t, tenantLimit);
   const { jobs, finish, read, now } = store;
   return {
@@ -138,6 +151,32 @@ test("rule Q3: a job of a list does not become ready after another worker has cl
   await add("a");
   await advance(({ key }) => jobs.step({ key, expected: {}, change: CLAIM }).then(() => false));
   assert.equal(await states("a"), "running");
+});
+
+test("rule Q7: a job holds its place in every state, and is offered only while it waits", async (t) => {
+  const { add, change, advance, states } = await openList(t, 1);
+  for (const name of "ab") await add(name);
+  for (const state of ["ready", "running", "stopping", "delayed"] as const) {
+    await change(A, { state });
+    assert.deepEqual([await advance(), await states("ab")], [[[], RECHECK_MS], `${state} waiting`]);
+  }
+});
+
+test("rule Q3: no step of a list changes a job that has replaced the one that was read", async (t) => {
+  const { jobs, finish, add, advance, now } = await openList(t, 2);
+  const read = [await add("a"), await add("b", undefined, { at: now + HOUR_MS })];
+  const step = t.mock.method(jobs, "step", async () => false);
+  await advance(async () => false);
+  await finish(joinList(jobs, read[0]!));
+  const conditions = step.mock.calls.map(({ arguments: [sent] }) => [sent!.key, sent!.expected]);
+  const [a, b] = read.map(({ key, record }) => [key, asRead(record)]);
+  assert.deepEqual(conditions, [b, a, a]);
+});
+
+test("rule Q8: all jobs of a list may start once the queue has no limit", async (t) => {
+  const { add, advance, states } = await openList(t);
+  for (const name of "abc") await add(name, undefined, { entryId: entryOf(name) });
+  assert.deepEqual([await advance(), await states("bc")], [[["a"], RECHECK_MS], "ready ready"]);
 });
 
 test("rule Q7: an entry counts while a job or a successor has its ID", async (t) => {
@@ -364,16 +403,20 @@ test("a retry waits for a backoff that doubles up to an hour, or for the handler
 for (const [limit, entryId, trigger] of [
   [1, entryOf("a"), undefined],
   [2, undefined, "ready"],
+  [3, undefined, "ready"],
 ] as const) {
   test(`rule Q8: a retry keeps its place only in order, and a dead letter frees it, with the limit ${limit}`, async (t) => {
-    const { fail, read, change } = await openFailing(t, limit);
+    const { add, fail, read, change } = await openFailing(t, limit);
     await fail({}, ERROR);
     assert.deepEqual([(await read(A))!.entryId, (await read(TRIGGER))?.state], [entryId, trigger]);
     assert.deepEqual(await fail({}, ERROR), [false]);
-    await change(TRIGGER);
-    await change(A, CLAIM);
-    await fail({ failures: 2 }, ERROR);
-    assert.deepEqual([await read(A), (await read(TRIGGER))?.state], [undefined, "ready"]);
+    for (const onFinalFailure of [undefined, () => {}]) {
+      await change(A);
+      await add("a", CLAIM);
+      await change(TRIGGER);
+      await fail({ failures: 2 }, ERROR, { onFinalFailure });
+      assert.deepEqual([await read(A), (await read(TRIGGER))?.state], [undefined, "ready"]);
+    }
   });
 }
 
@@ -453,7 +496,7 @@ test("rule Q11: a job that cannot be decoded for its final failure keeps its lea
 
 test("rule Q11: a worker without onFinalFailure keeps the error of a final failure", async (t) => {
   const { fail, read, letter } = await openFailing(t);
-  const first = { failures: 1, error: "refused" };
+  const first = { failures: 1, error: "refused", base64: "AA==" };
   assert.deepEqual(await fail({ ...first, isFinal: true }, ERROR), [
     true,
     ["dead-letter", ERROR, A],
@@ -581,8 +624,9 @@ function stub(settings: BucketSettings | undefined, statedLimit?: number) {
     ...{ cached: settings, actual: settings, holds: true, keys: 0, onScan: () => {} },
     ...{ now: 500, wallMs: 9_000, calls: [] as unknown[] },
   };
+  const random = new Random(1);
   const backend = {
-    clock: { now: () => state.now, random: () => 0 },
+    clock: { now: () => state.now, random: () => random.next() },
     wallMs: () => state.wallMs,
     isWallTimeExact: false,
     refreshLayout: async () => void (state.cached = state.actual),
@@ -608,6 +652,9 @@ function stub(settings: BucketSettings | undefined, statedLimit?: number) {
   const [jobs, client] = [new JobStore(access, statedLimit), new QueueClient(access, statedLimit)];
   return { state, backend, rows, access, jobs, client };
 }
+
+const inputOf = ([first]: readonly AtomicItem[]): NewJob =>
+  (first as { body: CommandCall }).body.input as NewJob;
 
 const queueWith = (tenantLimit?: number): BucketSettings => ({
   indexes: QUEUE_INDEXES,
@@ -719,10 +766,28 @@ test("rule Q8: the end and the cancel of a job write the trigger of a tenant tha
   }
 });
 
+test("every enqueue has its own ID and its own entry, even if it replays an earlier ID", async () => {
+  const { jobs, client } = stub(queueWith(1));
+  const value = utf8Encode("1");
+  const first = inputOf(await client.enqueueItems(USER_KEY, value, {}));
+  const second = inputOf(await client.enqueueItems(USER_KEY, value, {}));
+  const replayed = inputOf(jobs.enqueueItems(A, first));
+  const ids = [first.id, second.id, first.entryId, second.entryId, replayed.entryId];
+  assert.deepEqual([new Set(ids).size, replayed.id], [5, first.id]);
+});
+
+test("a job and a schedule refuse a value that is too large", async () => {
+  const [{ client }, value] = [stub(queueWith()), new Uint8Array(8 * 2 ** 20 + 1)];
+  await assert.rejects(client.enqueueItems("key", value, {}), { code: "VALUE_TOO_LARGE" });
+  await assert.rejects(client.schedule("name", "* * * * *", value, {}), {
+    code: "VALUE_TOO_LARGE",
+  });
+});
+
 test("an enqueue rounds its time up, and refuses invalid options", async () => {
   const timeOf = async (time: object, limit?: number) => {
-    const [item] = await stub(queueWith(limit)).client.enqueueItems("key", utf8Encode("1"), time);
-    const { delayMs, at, priority } = (item as { body: CommandCall }).body.input as NewJob;
+    const items = await stub(queueWith(limit)).client.enqueueItems("key", utf8Encode("1"), time);
+    const { delayMs, at, priority } = inputOf(items);
     return [delayMs, at, priority];
   };
   const cases: [JobTime, unknown][] = [
@@ -818,8 +883,6 @@ test("a client that needs the time waits for one node, and never uses an outdate
 
 // The methods of a queue
 
-const USER_KEY = ["ada", "a"];
-
 test("get shows the job before its dead letter, and the successor of a canceled job", async (t) => {
   const { queue, finish, add, change, fail, now } = await openFailing(t);
   const get = async () => {
@@ -832,7 +895,7 @@ test("get shows the job before its dead letter, and the successor of a canceled 
   await fail({ failures: 2 }, ERROR, { deadLetterTtlMs: HOUR_MS });
   assert.deepEqual(await get(), ["next", "delayed", 5, 0, undefined, 2]);
   await change(A, CLAIM);
-  assert.equal(await finish(queue.cancel(USER_KEY)), true);
+  for (const result of [true, false]) assert.equal(await finish(queue.cancel(USER_KEY)), result);
   assert.deepEqual(await get(), ["merged", "dead", 0, 3, "declined", "a"]);
   await add("a", undefined, { id: "last", at: now + 6 });
   assert.deepEqual(await get(), ["last", "delayed", 6, 0, undefined, "a"]);
@@ -869,6 +932,39 @@ test("rule Q10: a replay enqueues the letter, or the later value with its ID, at
   assert.deepEqual(await replayed(behindRunning, (job) => job.successor!), ["later", 2]);
 });
 
+test("rule Q8: a replay in an ordered queue joins the list, and a cancel writes the trigger", async (t) => {
+  const { queue, finish, fail, read, change, entries } = await openFailing(t, 1);
+  await fail({ failures: 2, priority: undefined }, ERROR);
+  for (const [call, state] of [
+    ["replay", "waiting"],
+    ["cancel", undefined],
+  ] as const) {
+    await change(TRIGGER);
+    assert.equal(await finish(queue[call](USER_KEY)), true);
+    assert.deepEqual([(await read(A))?.state, (await read(TRIGGER))?.state], [state, "ready"]);
+  }
+  assert.equal(new Set(await entries()).size, 2);
+});
+
+test("rule Q10: a replay does not replace a value that is enqueued after its reads", async (t) => {
+  const { queue, jobs, finish, fail, read } = await openFailing(t);
+  await fail({ failures: 2 }, ERROR);
+  const later = {
+    id: "later",
+    value: utf8Encode("2"),
+    entryId: undefined,
+    priority: 0,
+    ...AT_ONCE,
+  };
+  const append = Reflect.get(TransactionAttempt.prototype, "append");
+  function delayed(this: TransactionAttempt, itemsOf: Parameters<typeof append>[0]): void {
+    append.call(this, () => outsideCallback(() => jobs.send(addItems(A, later))).then(itemsOf));
+  }
+  t.mock.method(TransactionAttempt.prototype, "append", delayed, { times: 1 });
+  await finish(queue.replay(USER_KEY));
+  assert.equal((await read(A))!.value, 2);
+});
+
 test("a listing has each job of its state once, on several pages and without triggers", async (t) => {
   const { db, queue, finish, list } = await open(t, 1);
   const keys = Array.from({ length: 66 }, (_, at) => `${100 + at}`);
@@ -902,14 +998,20 @@ test("a listing shows a job at its current time, or else on the last page", asyn
   );
 });
 
-test("an enqueue passes its signal and the rest of its timeout to its write", async (t) => {
-  const { queue, finish, time } = await open(t);
+test("an enqueue passes its time, its signal and the rest of its timeout to its write", async (t) => {
+  const { queue, jobs, finish, time, read, now } = await open(t);
   t.mock.method(JobStore.prototype, "ready", () => sleep(400, time));
   const send = t.mock.method(JobStore.prototype, "send");
   const { signal } = new AbortController();
-  await finish(queue.enqueue("key", "job", { timeoutMs: 5_000, signal }));
+  await finish(queue.enqueue(USER_KEY, "job", { at: now, timeoutMs: 5_000, signal }));
   const options = send.mock.calls[0]!.arguments[1]!;
   assert.deepEqual([Math.round(options.timeoutMs! / 100), options.signal], [46, signal]);
+  assert.equal((await read(A))!.at, now);
+  for (const items of [[triggerItem(A)], entryItems(A, entryOf("a"))]) {
+    await assert.rejects(finish(jobs.send(items, { signal: AbortSignal.abort() })), {
+      code: "ABORTED",
+    });
+  }
 });
 
 test("a transaction enqueues with its options, and cancels in the order of its calls", async (t) => {
@@ -929,6 +1031,22 @@ test("a transaction enqueues with its options, and cancels in the order of its c
     at: now,
     priority: 2,
   });
+});
+
+test("a queue and its workers check the limit that the handle states", async (t) => {
+  const { jobs, finish } = await open(t, 2);
+  const queue = new Queue<string>(jobs.access, 1);
+  await assert.rejects(finish(queue.enqueue(USER_KEY, "job")), { code: "KIND_MISMATCH" });
+  await assert.rejects(finish(queue.work(() => {})), { code: "KIND_MISMATCH" });
+});
+
+test("a job has the bytes that its value had at the call", async () => {
+  const { db, finish } = await start();
+  const [queue, value] = [db.queue("jobs", bytes), Uint8Array.of(1)];
+  const call = queue.enqueue(USER_KEY, value);
+  value[0] = 2;
+  await finish(call);
+  assert.equal((await finish(queue.get(USER_KEY)))!.value[0], 1);
 });
 
 test("a transaction refuses the queue of another store", async () => {
