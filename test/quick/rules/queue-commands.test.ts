@@ -201,6 +201,13 @@ test("rule Q1: an enqueue changes only the successor of a job that has started",
   }
 });
 
+test("rule Q1: a job that no longer counts as started is merged with its successor", () => {
+  const job = enqueue(enqueue(RUNNING), { id: "last", value: bytesOf(3), delayMs: 5 });
+  const { record } = run(job, stepCall({}, { state: "ready", at: 1, isStarted: undefined }));
+  const kept = { id: "old", at: 1, entryId: "entry", priority: 2, rank: -2 };
+  assert.deepEqual(record, { ...READY, ...kept, mergedId: "last", merges: 4, value: 3 });
+});
+
 test("rule Q3: a step changes nothing unless the job has every expected field", () => {
   const others = [{ id: "x" }, { state: "ready" }, { at: 5_001 }, { claim: "x" }, { entryId: "x" }];
   const absent = [{ claim: undefined }, { entryId: undefined }];

@@ -437,7 +437,7 @@ test("rule Q10: the failure after the last retry stores a dead letter that expir
 });
 
 test("rule Q3: a failure of a job that has changed is neither stored nor reported", async (t) => {
-  const { jobs, fail, read, change } = await openFailing(t);
+  const { fail, read, change } = await openFailing(t);
   await change(A, { claim: "other" });
   const before = await read(A);
   const cases = [{}, { failures: 2 }, { isFinal: true, base64: "AA==" }] as const;
@@ -447,9 +447,22 @@ test("rule Q3: a failure of a job that has changed is neither stored nor reporte
     }
   }
   assert.deepEqual([await read(A), await read(deadKeyOf(A))], [before, undefined]);
-  const step = t.mock.method(jobs, "step");
-  await fail({ failures: 2 }, ERROR, { onFinalFailure: () => {} });
-  assert.equal(step.mock.callCount(), 0);
+});
+
+test("rule Q11: a final failure commits while its job runs with its claim, whatever its lease", async (t) => {
+  const { jobs, fail, read, change } = await openFailing(t);
+  const cases: [JobFields, unknown][] = [
+    [{ claim: "other" }, [false]],
+    [{ state: "stopping" }, [false]],
+    [{ at: Number.MAX_SAFE_INTEGER }, [true, ["dead-letter", ERROR, A]]],
+  ];
+  for (const [fields, result] of cases) {
+    assert.equal(await read(deadKeyOf(A)), undefined);
+    await change(A, CLAIM);
+    const onFinalFailure = () =>
+      outsideCallback(() => jobs.step({ key: A, expected: {}, change: fields }));
+    assert.deepEqual(await fail({ failures: 2 }, ERROR, { onFinalFailure }), result);
+  }
 });
 
 test("rule Q11: a final failure that throws keeps the job, and its next run has the first error", async (t) => {
@@ -477,12 +490,13 @@ test("rule Q11: a final failure that throws keeps the job, and its next run has 
   assert.deepEqual(stored, [undefined, { ...letter, failures: 1, error: "refused" }]);
 });
 
-test("rule Q11: an outage in a final failure changes nothing", async (t) => {
-  const { running, fail, read } = await openFailing(t);
+test("rule Q11: a job stays failed for good after an outage in its final failure", async (t) => {
+  const { running, fail, read, now } = await openFailing(t);
   const outage = new GrammeError("DISK_FULL", "the disk is full");
   const onFinalFailure = () => Promise.reject(outage);
   await assert.rejects(fail({ failures: 2 }, ERROR, { onFinalFailure }), outage);
-  assert.deepEqual(await read(A), running);
+  const final = { isFinal: true, failures: 3, error: "declined", at: now + SETTINGS.leaseMs };
+  assert.deepEqual(await read(A), { ...running, ...final });
 });
 
 test("rule Q11: a job that cannot be decoded for its final failure keeps its lease, or is retried", async (t) => {
@@ -649,7 +663,10 @@ function stub(settings: BucketSettings | undefined, statedLimit?: number) {
     ready: async () => void state.calls.push(isInCallback() ? "refused" : "ready"),
     scan: () => (state.onScan(), Array<string>(state.keys).fill("key")),
   } as unknown as BucketAccess<unknown>;
-  const [jobs, client] = [new JobStore(access, statedLimit), new QueueClient(access, statedLimit)];
+  const [jobs, client] = [
+    new JobStore(access, { limit: statedLimit }),
+    new QueueClient(access, statedLimit),
+  ];
   return { state, backend, rows, access, jobs, client };
 }
 
@@ -1064,7 +1081,9 @@ test("rule Q9: a plain key cannot wait for an entry, which no worker would ever 
 test("a schedule keeps its time unless its expression or its time zone changes", async (t) => {
   const { queue, finish, list, read } = await open(t);
   let nowMs = 0;
-  t.mock.method(JobStore.prototype, "readTime", async () => nowMs);
+  let readMs = NaN;
+  t.mock.method(JobStore.prototype, "readTime", async () => (readMs = nowMs));
+  t.mock.getter(JobStore.prototype, "nowMs", () => readMs);
   const hourAfter = async (cron: string, value: string, timeZone?: string) => {
     await finish(queue.schedule("ada", cron, value, timeZone === undefined ? {} : { timeZone }));
     const { at, ...record } = (await read(internalKey(A, "schedule")))!;

@@ -16,7 +16,6 @@ import { json } from "#src/client/request/json-codec.ts";
 import type { UserKey } from "#src/client/request/user-key.ts";
 import type { JobState } from "#src/core/commands/job-record.ts";
 import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
-import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { type SimulatedStores, simulatedStores } from "./simulated-store.ts";
 
@@ -98,17 +97,24 @@ export async function start(tenantLimit?: number): Promise<SimulatedQueue> {
   };
 }
 
+/** A test mocks `send` only once, because a method with two mocks keeps the first after the test. */
+const PENDING_STEPS = new WeakMap<TestContext, Set<[string, () => Promise<unknown>]>>();
+
 /** Runs `first` just before the next write of a worker that has `part` in its change. */
 export function beforeStep(t: TestContext, part: string, first: () => Promise<unknown>): void {
+  const isMocked = PENDING_STEPS.has(t);
+  const pending = PENDING_STEPS.get(t) ?? new Set();
+  PENDING_STEPS.set(t, pending.add([part, first]));
+  if (isMocked) return;
   const send = Reflect.get(JobStore.prototype, "send");
-  let isDue = true;
-  async function delayed(this: JobStore, items: readonly AtomicItem[]) {
-    const { input } = (items[0] as { body: { input?: { change?: Uint8Array } } }).body;
-    if (isDue && Buffer.from(input?.change ?? []).includes(part)) {
-      isDue = false;
-      await first();
+  async function delayed(this: JobStore, ...args: Parameters<typeof send>) {
+    const { input } = (args[0][0] as { body: { input?: { change?: Uint8Array } } }).body;
+    for (const step of pending) {
+      if (!Buffer.from(input?.change ?? []).includes(step[0])) continue;
+      pending.delete(step);
+      await step[1]();
     }
-    return send.call(this, items);
+    return send.apply(this, args);
   }
   t.mock.method(JobStore.prototype, "send", delayed);
 }
