@@ -97,7 +97,7 @@ export async function start(tenantLimit?: number): Promise<SimulatedQueue> {
   };
 }
 
-/** A test mocks `send` only once, because a method with two mocks keeps the first after the test. */
+/** A test mocks `send` only once, because the first of two mocks would outlast the test. */
 const PENDING_STEPS = new WeakMap<TestContext, Set<[string, () => Promise<unknown>]>>();
 
 /** Runs `first` just before the next write of a worker that has `part` in its change. */
