@@ -121,8 +121,8 @@ function httpCalls({ http }: Ports): Record<Operation, Call> {
       new Promise((resolve, reject) => {
         const target = { host: "127.0.0.1", port: http[caller % NODE_COUNT] };
         request({ ...target, path: `/v1/kv/default/${key}`, method, agent }, (response) => {
-          if (response.statusCode! >= 300)
-            reject(new Error(`${method} got ${response.statusCode}`));
+          const { statusCode = 0 } = response;
+          if (statusCode >= 300) reject(new Error(`a ${method} got the status ${statusCode}`));
           response.resume().on("end", resolve);
         })
           .on("error", reject)

@@ -119,7 +119,7 @@ async function failFinally(
   const { key, record, expected } = job;
   const at = jobs.nowMs + settings.leaseMs;
   const change = { at, isFinal: true, failures: record.failures, error: record.error } as const;
-  // Rule Q11: If the callback throws or outlasts the lease, it runs again, and the handler does not.
+  // Rule Q11: If the callback throws or outlasts the lease, the handler must not run again.
   if (!(await jobs.step({ key, expected, change }))) return false;
   // Each expiry extends the lease, so a slow callback could never commit if it depended on that.
   const final = { ...job, expected: { state: "running", claim: record.claim } } as const;

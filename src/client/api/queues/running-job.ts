@@ -21,8 +21,8 @@ import { type JobFields, stepItems } from "./job-writes.ts";
 import type { Job } from "./queue-contract.ts";
 
 /**
- * How an attempt has ended. An interruption is not the job's fault, so it uses up no retry. Nor does
- * an undecodable value, which an enqueue has merged into the job just before its claim.
+ * How an attempt has ended. An interruption is not the job's fault, so it uses up no retry. Nor
+ * does an undecodable value, which an enqueue has merged into the job just before its claim.
  */
 type Outcome =
   | { readonly kind: "returned" }
