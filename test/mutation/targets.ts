@@ -240,4 +240,14 @@ export const TARGETS: readonly Target[] = [
       "test/quick/rules/refill-",
     ],
   },
+  {
+    sources: [
+      "src/client/api/queues/available-jobs.ts",
+      "src/client/api/queues/queue-signal.ts",
+      "src/client/api/queues/running-job.ts",
+      "src/client/api/queues/worker.ts",
+    ],
+    tests: ["test/quick/rules/queue-workers"],
+    otherFunctions: { "src/client/api/queues/worker.ts": ["settingsOf", "warn"] },
+  },
 ];
