@@ -2,14 +2,19 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { JobError } from "#src/client/api/queues/job-error.ts";
-import { JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
-import type { Job, JobFailure } from "#src/client/api/queues/queue-contract.ts";
+import { type JobQuery, JobStore, type Listed } from "#src/client/api/queues/job-store.ts";
+import type { Job, JobFailure, JobTime } from "#src/client/api/queues/queue-contract.ts";
+import { QueueSignal } from "#src/client/api/queues/queue-signal.ts";
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
+import type { Store } from "#src/client/api/store.ts";
 import { sleep } from "#src/client/request/clock.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
 import { toFullKey, type UserKey } from "#src/client/request/user-key.ts";
 import type { JobRecord } from "#src/core/commands/job-record.ts";
+import { AFTER_ALL } from "#src/core/model/buckets/index-entry.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
+import { INDEX_PAGE_MAX } from "#src/core/protocol/index-query.ts";
+import { unavailable } from "#src/core/retry/call-outcome.ts";
 import { storeJobs } from "../../support/job-records.ts";
 import {
   beforeStep,
@@ -25,7 +30,7 @@ import {
 await nextTimeOf("* * * * *", "UTC", 0);
 
 type Method = "list" | "read" | "send" | "step";
-type Result<Name extends Method> = ReturnType<JobStore[Name]>;
+type Result<Name extends Method> = Promise<Awaited<ReturnType<JobStore[Name]>>>;
 
 const FULL_KEY = toFullKey("jobs", KEY);
 const OUTAGE = new GrammeError("UNAVAILABLE", "no quorum", { retryable: true });
@@ -41,12 +46,15 @@ function intercept<Name extends Method>(
   name: Name,
   replacement: (proceed: () => Result<Name>, ...args: Parameters<JobStore[Name]>) => Result<Name>,
 ): void {
-  const original = Reflect.get(JobStore.prototype, name) as (...args: unknown[]) => Result<Name>;
+  const original: unknown = Reflect.get(JobStore.prototype, name);
   t.mock.method(
     JobStore.prototype,
-    name as Method,
+    name,
     function (this: JobStore, ...args: Parameters<JobStore[Name]>) {
-      return replacement(() => original.apply(this, args), ...args);
+      return replacement(
+        () => (original as (...all: unknown[]) => Result<Name>).apply(this, args),
+        ...args,
+      );
     },
   );
 }
@@ -67,6 +75,29 @@ function keepListed(t: TestContext, state: string): void {
     if (listedState !== state || after !== undefined) return page;
     if (kept.length === 0) kept = page.listed;
     return { ...page, listed: kept };
+  });
+}
+
+/** Returns the queries for ready jobs, which grow as the workers send them. */
+function readyQueries(t: TestContext): JobQuery[] {
+  const queries: JobQuery[] = [];
+  intercept(t, "list", (proceed, state, query) => {
+    if (state === "ready") queries.push(query);
+    return proceed();
+  });
+  return queries;
+}
+
+/** Makes the jobs with these keys look as if they had ended, although the index lists them. */
+function outdate(t: TestContext, keys: readonly UserKey[]): void {
+  const ended = new Set(keys.map((key) => toFullKey("jobs", key)));
+  intercept(t, "read", async (proceed, key) => (ended.has(key) ? undefined : proceed()));
+}
+
+/** Enqueues jobs with one time, so their keys decide their order. Each has its key as its value. */
+function enqueueAll(db: Store, keys: readonly UserKey[], time?: JobTime): Promise<void> {
+  return db.transaction((tx) => {
+    for (const key of keys) tx.in(db.queue<string>("jobs")).enqueue(key, String(key), time);
   });
 }
 
@@ -240,7 +271,7 @@ for (const [error, count, abortedAt] of [
   [OUTAGE, Infinity, 4_500],
   [FATAL, 1, 4_500],
 ] as const) {
-  test(`a renewal fails ${count} times with ${error.code}`, async (t) => {
+  test(`a lease is ${abortedAt ? "lost" : "kept"} if ${count} renewals fail with ${error.code}`, async (t) => {
     const { time, enqueue, work, until, started } = await start();
     let failed = 0;
     intercept(t, "step", (proceed, { change }) => {
@@ -321,7 +352,7 @@ test("an outage in a handler delays its job by a second, and only a JobError cou
   const { queue, finish, enqueue, work, values, started } = await start();
   const wrapped = new JobError("refused", { delayMs: 0, cause: OUTAGE });
   const { failures } = work(
-    () => started.length > 2 || Promise.reject([OUTAGE, wrapped][started.length - 1]),
+    () => started.length > 2 || Promise.reject(started.length === 1 ? OUTAGE : wrapped),
   );
   await enqueue("job");
   assert.equal((await values(900)).length, 1);
@@ -417,10 +448,29 @@ test("a completion of a canceled job fails with CONFLICT, and aborts the handler
   assert.equal(await finish(db.bucket("data").get("written")), undefined);
 });
 
-for (const late of ["commit", "renewal"]) {
+test("a handler is aborted if its job is gone, and the commit that was under way fails", async (t) => {
+  const { time, db, enqueue, work, values, started } = await start();
+  const failSlowly: typeof backend.submit = (_, settle) => {
+    time.after(1_200, () => settle({ ...unavailable("refused"), isFinal: true }));
+    return 0;
+  };
+  const handler = async (job: Job<string>) => {
+    await db.bucket("jobs").delete(KEY);
+    t.mock.method(backend, "submit", failSlowly, { times: 1 });
+    return codeOf(job.complete(() => {})).then(never);
+  };
+  const { backend } = work(handler, { leaseMs: 3_000 });
+  await enqueue("job").then(() => values(1_400));
+  assert.deepEqual(started.map(reasonOf), ["CONFLICT"]);
+});
+
+for (const late of ["commit", "renewal", "response of the renewal"]) {
   test(`a completion that overtakes a renewal aborts nothing, with a late ${late}`, async (t) => {
     const { time, enqueue, work, values, started, keys } = await start();
-    if (late === "renewal") intercept(t, "step", (proceed) => sleep(200, time).then(proceed));
+    intercept(t, "step", async (proceed) => {
+      if (late === "renewal") await sleep(200, time);
+      return proceed().finally(() => late.startsWith("response") && sleep(200, time));
+    });
     const handler = async (job: Job<string>) => {
       const { backend } = worker;
       const submit = backend.submit.bind(backend);
@@ -579,17 +629,127 @@ test("a worker does not start a key again while its earlier handler runs", async
 
 for (const obstacle of ["undecodable", "outdated"]) {
   test(`a worker finds a job behind more than a page of ${obstacle} ones`, async (t) => {
-    const { queue, finish, enqueue, work, values } = await start();
-    await finish(Promise.all(numbers(18).map((at) => queue.enqueue(["a", at], "new"))));
-    await enqueue("old", {}, ["a", "last"]);
-    if (obstacle === "outdated") {
-      const last = toFullKey("jobs", ["a", "last"]);
-      intercept(t, "read", async (proceed, key) => (key === last ? proceed() : undefined));
-    }
+    const { db, finish, enqueue, work, values } = await start();
+    const keys = numbers(18).map((at) => ["new", at]);
+    await finish(enqueueAll(db, keys));
+    if (obstacle === "outdated") outdate(t, keys);
     work(undefined, { concurrency: 1 }, OLD_CODEC);
-    assert.deepEqual(await values(), ["old"]);
+    await values(300);
+    await enqueue("old", {}, ["new", "last"]);
+    assert.deepEqual(await values(300), ["old"]);
   });
 }
+
+test("a lane keeps its turn if only the job of another lane has started", async (t) => {
+  const { db, finish, work, values } = await start();
+  await finish(enqueueAll(db, ["plain", ["a", 0], ["a", 1]]));
+  outdate(t, [["a", 0]]);
+  const queries = readyQueries(t);
+  work(never, { concurrency: 2 });
+  assert.deepEqual(await values(100), ["plain", "a,1"]);
+  assert.notEqual(queries[1]!.after, undefined);
+});
+
+test("a worker reads one page of a backlog for which it has no room", async (t) => {
+  const { db, finish, work, values } = await start();
+  await finish(
+    enqueueAll(
+      db,
+      numbers(20).map((at) => ["a", at]),
+    ),
+  );
+  const queries = readyQueries(t);
+  work(never, { concurrency: 2 });
+  assert.deepEqual(await values(100), ["a,0"]);
+  const positions = queries.flatMap(({ after }) => after ?? []);
+  assert.deepEqual([new Set(positions).size, positions[0]!.endsWith(AFTER_ALL)], [1, true]);
+});
+
+test("a worker that loses claims takes jobs from later parts of larger pages, for a while", async (t) => {
+  const { db, finish, work, values } = await start();
+  await finish(
+    enqueueAll(
+      db,
+      numbers(20).map((at) => ["a", at]),
+    ),
+  );
+  let claims = 0;
+  intercept(t, "send", async (proceed, items) =>
+    isClaim(items) && claims++ < 2 ? undefined : proceed(),
+  );
+  const queries = readyQueries(t);
+  const { backend } = work(({ key }) => key[1] === 1 && never(), { concurrency: 1 });
+  t.mock.method(backend.clock, "random", () => 0.99 - claims / 1e6);
+  assert.deepEqual(await values(300), ["a,19", "a,17", "a,18", "a,0", "a,1"]);
+  assert.deepEqual(
+    queries.map(({ limit }) => limit),
+    [17, 34, 68, 51, 34, 17, 17],
+  );
+});
+
+test("a worker returns without a signal to the jobs that it has passed over", async (t) => {
+  const { db, queue, finish, work, values } = await start();
+  const keys = numbers(20).map((at) => ["a", at]);
+  await finish(enqueueAll(db, keys));
+  outdate(t, keys.slice(2));
+  t.mock.method(QueueSignal.prototype, "request", () => {});
+  beforeStep(t, '"running"', () => queue.cancel(keys[0]!));
+  t.mock.method(work(never, { concurrency: 1 }).backend.clock, "random", () => 0.99);
+  assert.deepEqual(await values(200), ["a,1"]);
+});
+
+test("a worker needs no signal for the jobs that its own steps make ready", async (t) => {
+  const { db, finish, work, values } = await start(3);
+  await finish(
+    enqueueAll(
+      db,
+      numbers(4).map((at) => ["a", at]),
+    ),
+  );
+  t.mock.method(QueueSignal.prototype, "request", () => {});
+  work(never);
+  assert.equal((await values(200)).length, 3);
+});
+
+test("a signal in the middle of a cycle causes another cycle", async (t) => {
+  const { time, db, queue, finish, work, values } = await start();
+  const keys = numbers(3).map((at) => ["a", at]);
+  await finish(enqueueAll(db, keys));
+  outdate(t, keys);
+  // Every replica has the jobs by now, so no signal contains one.
+  await values();
+  work(never, { concurrency: 1 });
+  await values();
+  let isDue = true;
+  intercept(t, "list", async (proceed, state) => {
+    const page = await proceed();
+    if (state !== "ready" || !isDue) return page;
+    isDue = false;
+    await queue.enqueue(["a", "urgent"], "urgent", { priority: 1 });
+    return sleep(100, time).then(() => page);
+  });
+  // An idle worker begins a cycle once a minute.
+  assert.deepEqual(await values(60_000), ["urgent"]);
+});
+
+test("rule Q7: an ordered job that one worker cannot decode keeps its place for another", async () => {
+  const { enqueue, work, values } = await start(1);
+  for (const value of ["new", "old"]) await enqueue(value, {}, ["a", value]);
+  work(undefined, {}, OLD_CODEC);
+  assert.deepEqual(await values(100), []);
+  work();
+  assert.deepEqual(await values(200), ["new", "old"]);
+});
+
+test("a worker never treats a trigger as a job", async (t) => {
+  const { enqueue, work, values } = await start(1);
+  work();
+  await values(100);
+  const keys = new Set<string>();
+  intercept(t, "send", (proceed, items) => (changeOf(items) && keys.add(items[0]!.key), proceed()));
+  for (const delayMs of [0, 100]) await enqueue("job", { delayMs }).then(() => values(300));
+  assert.deepEqual([await values(0), [...keys]], [["job", "job"], [FULL_KEY]]);
+});
 
 test("rule Q7: jobs without an entry join the list, and run one at a time", async (t) => {
   const { enqueue, work, values, held, returns } = await start(1);
@@ -650,10 +810,14 @@ test("rule Q12: the time of an undecodable job counts from its first rejection",
 
 test("rule Q12: a worker looks at a rejected job again, whose value a merge has replaced", async () => {
   const { enqueue, work, values } = await start();
-  work(undefined, {}, OLD_CODEC);
-  await enqueue("new").then(() => values(100));
-  await enqueue("old");
-  assert.deepEqual(await values(30_100), ["old"]);
+  const errors: unknown[] = [];
+  const onError = ({ error, key }: JobFailure) => errors.push((error as GrammeError).code, key);
+  const { backend } = work(undefined, { onError }, OLD_CODEC);
+  for (const key of ["a", "b"]) await enqueue("new", {}, key).then(() => values(1_000));
+  await enqueue("old", {}, "a");
+  assert.deepEqual(await values(28_200), ["old"]);
+  assert.deepEqual(errors, ["CODEC_FAILED", "a", "CODEC_FAILED", "b"]);
+  assert.ok(backend.indexQueries < 400);
 });
 
 test("rule Q12: a value that is merged just before the dead letter runs", async (t) => {
@@ -672,8 +836,9 @@ for (const hasRefund of [true, false]) {
     const { db, finish, work, values, list } = await start();
     await finish(storeJobs(db, "jobs", [[KEY, { isStarted: true, failures: 2, value: "new" }]]));
     const onFinalFailure = hasRefund ? () => {} : undefined;
-    work(undefined, { undecodableMs: 0, onFinalFailure }, OLD_CODEC);
+    const worker = work(undefined, { undecodableMs: 0, onFinalFailure }, OLD_CODEC);
     await values(100);
+    assert.deepEqual(worker.failures, [hasRefund ? "undecodable" : "dead-letter"]);
     assert.deepEqual(
       (await list("dead")).map(({ failures }) => failures),
       hasRefund ? [] : [3],
@@ -787,8 +952,9 @@ test("a backlog of large jobs is moved completely, and delays no other tenant", 
   );
   const moved: unknown[] = [];
   intercept(t, "step", (proceed, { key }) => (moved.push(key), proceed()));
-  work();
-  await values(200);
+  const { backend } = work();
+  await values(400);
+  assert.ok(backend.indexQueries < 200);
   const placeOf = (key: UserKey): number => moved.indexOf(toFullKey("jobs", key));
   assert.deepEqual(
     [moved.length, placeOf(["c", 2]) < 18, placeOf(["b", 0]) < 20],
@@ -796,21 +962,23 @@ test("a backlog of large jobs is moved completely, and delays no other tenant", 
   );
 });
 
-test("a due job is moved behind more than a page of outdated ones", async (t) => {
-  const { db, queue, finish, enqueue, work, values } = await start();
-  await finish(
-    storeJobs(
-      db,
-      "jobs",
-      numbers(17).map((at) => [["a", at], { state: "delayed", at: 1 }]),
-    ),
-  );
-  await enqueue("due", { delayMs: 1 }, "due");
-  const due = toFullKey("jobs", "due");
-  intercept(t, "read", async (proceed, key) => (key === due ? proceed() : undefined));
+test("a due job is moved behind more than a page of outdated ones with its time", async (t) => {
+  const { db, finish, work, values } = await start();
+  const keys = numbers(18).map((at) => ["a", at]);
+  await finish(enqueueAll(db, keys, { delayMs: 1 }));
+  outdate(t, keys.slice(0, -1));
   const { backend } = work();
-  assert.deepEqual([await values(300), await finish(queue.get("due"))], [["due"], undefined]);
-  assert.ok(backend.indexQueries < 150);
+  assert.deepEqual([await values(300), backend.indexQueries < 150], [["a,17"], true]);
+});
+
+test("a job is due in the very millisecond of its time, and not before", async (t) => {
+  const { time, enqueue, work, values } = await start();
+  const at = time.wallMs() + 100;
+  await enqueue("due", { at }, "due");
+  await enqueue("early", { at: at + 1 }, "early");
+  t.mock.getter(JobStore.prototype, "reachedMs", () => at);
+  work();
+  assert.deepEqual(await values(50), ["due"]);
 });
 
 test("an expired lease counts as a failure and an expiry, after the handler is aborted", async (t) => {
@@ -910,12 +1078,14 @@ test("a stopped worker waits for a late claim, and for its job", async (t) => {
   assert.deepEqual(await keys(), []);
 });
 
-for (const moment of ["handler", "claim"]) {
+for (const moment of ["handler", "claim", "completion"]) {
   test(`a store that closes during a ${moment} gives the job back without a failure`, async (t) => {
     const { time, queue, finish, enqueue, work, values, started } = await start();
     await enqueue("job");
     if (moment === "claim") beforeStep(t, '"running"', () => sleep(200, time));
-    const { db, failures } = work(never);
+    const { db, failures } = work((job) =>
+      moment === "completion" ? void job.complete(never) : never(),
+    );
     await values(100);
     const closedAt = time.now();
     await finish(db.close());
@@ -962,7 +1132,7 @@ for (const method of ["list", "read"] as const) {
     const { time, enqueue, work, values } = await start();
     await enqueue("job");
     const endsAt = time.now() + 1_500;
-    intercept(t, method, (proceed, subject: unknown, ..._: unknown[]) => {
+    intercept(t, method, (proceed, ...[subject]: unknown[]) => {
       const fails = time.now() < endsAt && (subject === "ready" || subject === FULL_KEY);
       return fails ? Promise.reject(OUTAGE) : proceed();
     });
@@ -978,6 +1148,14 @@ test("a worker fails with the first error of onError, and refuses a missing hand
   const onError = () => Promise.reject(new Error(`call ${++calls}`));
   await assert.rejects(finish(queue.work(() => assert.fail(), { onError })), /call 1/);
   await assert.rejects(finish(queue.work(undefined as never)), { code: "INVALID_ARGUMENT" });
+});
+
+test("a worker that states another tenant limit fails before it runs a job", async () => {
+  const { db, finish, enqueue } = await start();
+  await enqueue("job");
+  const [ordered, stop] = [db.queue("jobs", undefined, { ordered: true }), new AbortController()];
+  const ended = ordered.work(() => stop.abort(), { signal: stop.signal });
+  assert.equal(await finish(codeOf(ended)), "KIND_MISMATCH");
 });
 
 // Partitions that are unavailable
@@ -1040,18 +1218,19 @@ for (const hasTenants of [true, false]) {
       all.find((key) => partitionOf(key) !== 0),
     );
     const healed = Promise.withResolvers<void>();
-    let [lacks, waiting] = [(partition: number): boolean => partition === 0, 0] as [
-      ((partition: number) => boolean) | undefined,
-      number,
-    ];
-    intercept(t, "list", async (proceed, state, { mayBePartial }) => {
+    let [isHealed, waiting] = [false, 0];
+    const limits: number[] = [];
+    intercept(t, "list", async (proceed, state, { limit, mayBePartial }) => {
       if (state !== "ready") return proceed();
-      if (mayBePartial !== true) await (waiting++, healed.promise);
-      return { ...(await proceed()), lacks };
+      if (mayBePartial === true) limits.push(limit);
+      else await (waiting++, healed.promise);
+      const page = await proceed();
+      return isHealed ? page : { ...page, lacks: (partition: number) => partition === 0 };
     });
     work(({ value }) => value === "stuck" && never(), { concurrency: 1 });
     assert.deepEqual([await values(200), waiting], [["free"], 1]);
-    lacks = undefined;
+    assert.deepEqual(new Set(limits), new Set(hasTenants ? [17] : [17, INDEX_PAGE_MAX]));
+    isHealed = true;
     healed.resolve();
     assert.deepEqual(await values(100), ["free", "stuck"]);
   });
@@ -1106,4 +1285,41 @@ test("an idle worker still gets signals after the layout has changed", async () 
   await values(6_000);
   await enqueue("job");
   assert.deepEqual(await values(50), ["job"]);
+});
+
+test("a signal comes once, from the current members of its queue, and ends with its worker", async () => {
+  const { time } = await start();
+  const [stop, asked] = [new AbortController(), [] as string[]];
+  let [epoch, hasMore, signals] = [1, false, 0];
+  const partitioner = { groupPartitionOf: () => 0 };
+  const rows = {
+    layout: () => ({ epoch, partitioner, nodes: [{ id: "other" }], owners: () => [`n${epoch}`] }),
+    copy: async (member: string) => {
+      asked.push(member);
+      await sleep(100, time);
+      return {
+        kind: "journal-response",
+        isKept: true,
+        hasMore,
+        time: 1,
+        entries: new Uint8Array(),
+      };
+    },
+  };
+  const jobs = { rows, clock: time, access: { name: "jobs" } } as unknown as JobStore;
+  const signal = new QueueSignal(jobs, stop.signal, () => signals++);
+  const after = async (action: () => unknown) => {
+    action();
+    await time.run(230);
+    return [asked.splice(0), signals];
+  };
+  // The first response only tells the member's time, before which anything may have changed.
+  assert.deepEqual(await after(() => signal.request()), [["n1"], 1]);
+  assert.deepEqual(await after(() => signal.request()), [["n1", "n1", "n1"], 1]);
+  assert.deepEqual(await after(() => epoch++), [["n2"], 2]);
+  assert.deepEqual(await after(() => ((hasMore = true), signal.request())), [["n2"], 3]);
+  assert.deepEqual(await after(() => ((hasMore = false), signal.request(), stop.abort())), [
+    ["n2"],
+    3,
+  ]);
 });
