@@ -242,7 +242,7 @@ for (const moment of ["the handler", "complete", "the commit", "a renewal"]) {
 }
 
 for (const phase of ["nothing", "a failed commit", "a repeated callback"]) {
-  test(`a renewal that finds its job gone aborts the handler, after ${phase}`, async () => {
+  test(`a renewal that finds another claim aborts the handler, after ${phase}`, async () => {
     const { db, finish, enqueue, work, values, started } = await start();
     const handler = async (job: Job<string>) => {
       const data = worker.db.bucket("data");
@@ -260,8 +260,8 @@ for (const phase of ["nothing", "a failed commit", "a repeated callback"]) {
     };
     const worker = work(handler, { leaseMs: 3_000 });
     await enqueue("job").then(() => values());
-    await finish(db.bucket("jobs").delete(KEY));
-    await values(700);
+    await finish(storeJobs(db, "jobs", [[KEY, { claim: "another" }]]));
+    await values(1_100);
     assert.deepEqual([reasonOf(started[0]!), worker.failures], ["CONFLICT", ["lease-lost"]]);
   });
 }
@@ -711,25 +711,25 @@ test("a worker needs no signal for the jobs that its own steps make ready", asyn
   assert.equal((await values(200)).length, 3);
 });
 
-test("a signal in the middle of a cycle causes another cycle", async (t) => {
-  const { time, db, queue, finish, work, values } = await start();
-  const keys = numbers(3).map((at) => ["a", at]);
-  await finish(enqueueAll(db, keys));
+test("a job that ends in the middle of a cycle causes another cycle", async (t) => {
+  const { time, db, finish, enqueue, work, values, held, returns } = await start();
+  const keys = numbers(5).map((at) => [at]);
+  await finish(enqueueAll(db, ["a", "b", ...keys]));
   outdate(t, keys);
-  // Every replica has the jobs by now, so no signal contains one.
-  await values();
-  work(never, { concurrency: 1 });
-  await values();
+  t.mock.method(QueueSignal.prototype, "request", () => {});
+  work(held, { concurrency: 3 });
+  const [, second] = await values(100);
+  await enqueue("successor", {}, second);
   let isDue = true;
   intercept(t, "list", async (proceed, state) => {
     const page = await proceed();
     if (state !== "ready" || !isDue) return page;
     isDue = false;
-    await queue.enqueue(["a", "urgent"], "urgent", { priority: 1 });
+    returns[1]!();
     return sleep(100, time).then(() => page);
   });
-  // An idle worker begins a cycle once a minute.
-  assert.deepEqual(await values(60_000), ["urgent"]);
+  returns[0]!();
+  assert.deepEqual((await values(300)).slice(2), ["successor"]);
 });
 
 test("rule Q7: an ordered job that one worker cannot decode keeps its place for another", async () => {
@@ -997,6 +997,35 @@ test("an expired lease counts as a failure and an expiry, after the handler is a
   assert.deepEqual([counts, started[1]!.attempt, failures], [[1, 1, true], 2, ["retry"]]);
 });
 
+test("an expiry adds to the earlier failures and expiries of its job", async (t) => {
+  const { db, finish, work, values, started } = await start();
+  const expired = { state: "running", claim: "c", isStarted: true, at: 1 } as const;
+  await finish(storeJobs(db, "jobs", [[KEY, { ...expired, failures: 3, expiries: 1 }]]));
+  const expiries: unknown[] = [];
+  intercept(t, "step", (proceed, { change }) => (expiries.push(change?.expiries), proceed()));
+  work(() => assert.fail(), { backoffMs: 0 });
+  await values(300);
+  // The default is five retries.
+  assert.deepEqual([expiries[0], started.map(({ attempt }) => attempt)], [2, [5, 6]]);
+});
+
+test("rule Q3: a job is not made ready in place of the due one that it has replaced", async (t) => {
+  const { queue, enqueue, work, values } = await start();
+  await enqueue("due", { delayMs: 1 });
+  const replace = () => queue.enqueue(KEY, "later", { delayMs: HOUR_MS });
+  beforeStep(t, '"ready"', () => queue.cancel(KEY).then(replace));
+  work();
+  assert.deepEqual(await values(200), []);
+});
+
+test("a schedule that is removed after a worker has read it enqueues nothing", async (t) => {
+  const { queue, finish, work, values, keys } = await start();
+  await finish(queue.schedule("tick", "* * * * * *", "value"));
+  intercept(t, "read", (proceed) => proceed().finally(() => queue.unschedule("tick")));
+  work();
+  assert.deepEqual([await values(1_200), await keys()], [[], []]);
+});
+
 test("rule Q5: a renewal between the read of a lease and its expiry keeps the job", async (t) => {
   const { time, db, finish, work, values, list } = await start();
   const running = { state: "running", claim: "c", isStarted: true, at: time.wallMs() } as const;
@@ -1095,6 +1124,15 @@ for (const moment of ["handler", "claim", "completion"]) {
     assert.ok(time.now() - closedAt < 200 && Math.abs(at - time.wallMs()) < 100);
   });
 }
+
+test("rule Q3: a closing store does not give back a job that has another claim", async () => {
+  const { db, queue, finish, enqueue, work, values } = await start();
+  const worker = work(never);
+  await enqueue("job").then(() => values(50));
+  await finish(storeJobs(db, "jobs", [[KEY, { claim: "another" }]]));
+  await finish(worker.db.close());
+  assert.equal((await finish(queue.get(KEY)))?.state, "running");
+});
 
 test("a closing store repeats no write, and waits two seconds for one", async (t) => {
   const { time, finish, enqueue, work, values } = await start();
