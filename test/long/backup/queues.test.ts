@@ -135,3 +135,27 @@ test("backup: a restored ordered job does not start beside a running one", async
     await done;
   });
 });
+
+test("backup: a restored ordered job does not overtake one that waits for its retry", async () => {
+  await withDev(["--memory"], 2, async (dev) => {
+    await using db = await connect(dev.addresses);
+    const [tenant] = TENANTS as [string];
+    const hooks = db.queue<number>("hooks", undefined, { ordered: true });
+    const failed = new AbortController();
+    const refuse = (): never => assert.fail("refused");
+    await hooks.enqueue([tenant, 9], 9);
+    await hooks.work(refuse, {
+      backoffMs: 1,
+      onError: () => failed.abort(),
+      signal: failed.signal,
+    });
+    await dev.json(["restore", dir, "--bucket", "hooks", "--prefix", JSON.stringify([tenant])]);
+    await withWorker(hooks, async (seen) => {
+      await eventually("the jobs have run", async () => assert.equal(seen.length, 4));
+      assert.deepEqual(
+        seen.map(({ value }) => value),
+        [9, ...IDS],
+      );
+    });
+  });
+});

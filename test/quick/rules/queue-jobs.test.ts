@@ -411,11 +411,12 @@ test("rule Q11: a worker that cannot decode an expired job does not skip its ref
   await enqueue("new");
   await values();
   backend.cut = CUT;
-  work(never, options, OLD_CODEC);
+  const old = work(never, options, OLD_CODEC);
   await values(4_000);
   assert.deepEqual(await list("dead"), []);
-  work(() => assert.fail(), options);
-  await values();
+  old.backend.cut = CUT;
+  work(undefined, options);
+  assert.deepEqual(await values(2_000), ["new"]);
   assert.deepEqual([refunded, (await list("dead")).length], [["new"], 1]);
 });
 
@@ -946,3 +947,39 @@ test("a worker does not check a limit again that its handle has confirmed", asyn
   );
   assert.deepEqual(seen, ["job"]);
 });
+
+test("rule Q11: a job that was given back waits for a worker that can decode it for its refund", async () => {
+  const { finish, enqueue, work, values, list } = await start();
+  const first = work(never);
+  await enqueue("new");
+  await values();
+  await finish(first.db.close());
+  work(undefined, { undecodableMs: 0, onFinalFailure: () => {} }, OLD_CODEC);
+  await values(3_000);
+  assert.deepEqual([(await list("ready")).length, await list("dead")], [1, []]);
+});
+
+for (const state of ["delayed", "ready"]) {
+  test(`rule Q11: a late step does not make a job ${state} that has failed for good`, async (t) => {
+    const { enqueue, work, values, until, list } = await start();
+    const [late, refund] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    let refunds = 0;
+    const options = {
+      leaseMs: 1_000,
+      retries: 0,
+      onFinalFailure: () => (refunds++, refund.promise),
+    };
+    beforeStep(t, `"${state}"`, () => late.promise);
+    const outage = new GrammeError("BUCKET_FULL", "the bucket is full");
+    const first = work(() => (state === "ready" ? never() : Promise.reject(outage)), options);
+    await enqueue("job");
+    await values(100);
+    if (state === "ready") void first.db.close();
+    work(undefined, options);
+    await until(1_800, () => refunds > 0);
+    late.resolve();
+    await values(100);
+    refund.resolve();
+    assert.deepEqual([await values(3_000), (await list("dead")).length], [["job"], 1]);
+  });
+}

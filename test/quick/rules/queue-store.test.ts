@@ -499,13 +499,12 @@ test("rule Q11: a job stays failed for good after an outage in its final failure
   assert.deepEqual(await read(A), { ...running, ...final });
 });
 
-test("rule Q11: a job that cannot be decoded for its final failure keeps its lease, or is retried", async (t) => {
+test("rule Q11: a job that cannot be decoded for its final failure gets a lease, and no retry", async (t) => {
   const { running, fail, read, now } = await openFailing(t);
   const [undecodable, options] = [{ base64: "AA==" }, { onFinalFailure: () => assert.fail() }];
-  assert.deepEqual(await fail({ ...undecodable, isFinal: true }, ERROR, options), [true]);
-  assert.deepEqual(await read(A), { ...running, at: now + SETTINGS.leaseMs });
-  const result = await fail({ ...undecodable, failures: 2 }, ERROR, options);
-  assert.deepEqual([result, (await read(A))!.state], [[true, ["retry", ERROR, A]], "delayed"]);
+  assert.deepEqual(await fail({ ...undecodable, failures: 2 }, ERROR, options), [true]);
+  const final = { isFinal: true, failures: 3, error: "declined", at: now + SETTINGS.leaseMs };
+  assert.deepEqual(await read(A), { ...running, ...final });
 });
 
 test("rule Q11: a worker without onFinalFailure keeps the error of a final failure", async (t) => {

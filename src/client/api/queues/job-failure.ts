@@ -47,7 +47,7 @@ export async function recordFailure(
   error: unknown,
 ): Promise<boolean> {
   const { jobs, settings, onFinalFailure } = context;
-  const { key, record, expected } = job;
+  const { key, record } = job;
   const { delayMs, permanent = false } = error instanceof JobError ? error : {};
   const failures = (record.failures ?? 0) + 1;
   // A job that has already failed for good keeps the count and the error of that failure.
@@ -57,14 +57,8 @@ export async function recordFailure(
   const failed = { ...job, record: { ...record, ...fields } };
   if (permanent || record.isFinal || failures > settings.retries) {
     if (onFinalFailure === undefined) return makeDeadLetter(context, failed, error);
-    // Rule Q11: A worker that cannot decode the value leaves the final failure to one that can.
-    const decoded = decode(jobs, key, record);
     const last = record.isFinal ? new JobError(record.error!, { permanent: true }) : error;
-    if ("value" in decoded) return failFinally(context, failed, last, decoded.value);
-    // The handler of a job that has failed for good must not run again, so it only keeps its lease.
-    if (record.isFinal) {
-      return jobs.step({ key, expected, change: { at: jobs.nowMs + settings.leaseMs } });
-    }
+    return failFinally(context, failed, last);
   }
   // The random part keeps jobs that have failed together from returning together.
   const factor = 2 ** Math.min(failures - 1, 32) * (1 + jobs.clock.random() / 4);
@@ -77,15 +71,22 @@ export async function recordFailure(
 /** Ends an attempt, and lets the job wait for the next one. Returns false if it has changed. */
 export function delay(
   jobs: JobStore,
-  { key, record, expected }: FailedJob,
+  { key, record, expected: read }: FailedJob,
   pauseMs: number,
   fields: JobFields,
 ): Promise<boolean> {
+  const expected = notFinal(read);
   const change = { ...fields, state: "delayed", at: jobs.nowMs + Math.ceil(pauseMs) } as const;
   // Only an ordered job keeps its place in the list of its tenant meanwhile.
   if (jobs.tenantLimit === 1) return jobs.step({ key, expected, change });
   const freed = jobs.endOf(key, record, expected);
   return jobs.step({ ...freed, change: { ...change, entryId: undefined } });
+}
+
+/** The condition of a step after which the handler runs again. */
+export function notFinal(expected: JobFields): JobFields {
+  // Rule Q11: Another worker may have found the lease expired, and the job without a retry.
+  return { ...expected, isFinal: undefined };
 }
 
 export async function makeDeadLetter(
@@ -109,18 +110,16 @@ function deadLetterStep({ jobs, settings }: JobContext, job: FailedJob): JobStep
 }
 
 /** Rule Q11: The dead letter and the writes of `onFinalFailure` are one transaction. */
-async function failFinally(
-  context: JobContext,
-  job: FailedJob,
-  error: unknown,
-  value: unknown,
-): Promise<boolean> {
+async function failFinally(context: JobContext, job: FailedJob, error: unknown): Promise<boolean> {
   const { jobs, settings, onFinalFailure } = context;
   const { key, record, expected } = job;
   const at = jobs.nowMs + settings.leaseMs;
   const change = { at, isFinal: true, failures: record.failures, error: record.error } as const;
   // Rule Q11: If the callback throws or outlasts the lease, the handler must not run again.
   if (!(await jobs.step({ key, expected, change }))) return false;
+  const decoded = decode(jobs, key, record);
+  // Rule Q11: A worker that cannot decode the value leaves the callback to one that can.
+  if ("error" in decoded) return true;
   // Each expiry extends the lease, so a slow callback could never commit if it depended on that.
   const final = { ...job, expected: { state: "running", claim: record.claim } } as const;
   try {
@@ -129,7 +128,7 @@ async function failFinally(
       (attempt) => attempt,
       (attempt) => {
         attempt.append(async () => stepItems(deadLetterStep(context, final), true));
-        const failed = { key: toUserKey(key), value, id: idOf(record), error };
+        const failed = { key: toUserKey(key), value: decoded.value, id: idOf(record), error };
         return onFinalFailure!(new Transaction(attempt, jobs.access), failed);
       },
       undefined,

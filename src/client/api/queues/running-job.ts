@@ -15,7 +15,14 @@ import { pause } from "../named-consumer.ts";
 import { startTransaction } from "../run-transaction.ts";
 import { type StoreTransaction, Transaction } from "../transaction.ts";
 import { JobError } from "./job-error.ts";
-import { type Decoded, delay, type JobContext, messageOf, recordFailure } from "./job-failure.ts";
+import {
+  type Decoded,
+  delay,
+  type JobContext,
+  messageOf,
+  notFinal,
+  recordFailure,
+} from "./job-failure.ts";
 import { hasJobChanged, isOutage } from "./job-store.ts";
 import { type JobFields, stepItems } from "./job-writes.ts";
 import type { Job } from "./queue-contract.ts";
@@ -212,7 +219,8 @@ export class RunningJob {
     if (outcome.kind === "interrupted" || outcome.kind === "undecodable") {
       // Rule Q12: No handler has got that value, so the job must not wait for a decoder forever.
       const isStarted = outcome.kind === "interrupted" || undefined;
-      return jobs.step({ key, expected, change: { state: "ready", at: jobs.nowMs, isStarted } });
+      const change = { state: "ready", at: jobs.nowMs, isStarted } as const;
+      return jobs.step({ key, expected: notFinal(expected), change });
     }
     const { error } = outcome;
     if (error instanceof JobError || !isOutage(error)) {
