@@ -12,6 +12,7 @@
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { type ClientRequest, needsCoordinator } from "../../core/protocol/requests.ts";
+import { suitsFollower } from "../../core/protocol/run.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -64,6 +65,7 @@ export class ConnectionPool {
   #isClosed = false;
   /** The region that receives the requests, or "" if there is no preference. */
   #region = "";
+  #groupGets = 0;
 
   constructor(seeds: readonly Address[], cache: LayoutCache, delegate: PoolDelegate) {
     this.#delegate = delegate;
@@ -87,7 +89,7 @@ export class ConnectionPool {
     justFailed: Connection | undefined,
     now: number,
   ): Connection | undefined {
-    const owners = this.#cache.ownersOf(request.key, this.#region);
+    const owners = this.#ownersFor(request);
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
     for (const node of owners) {
@@ -116,6 +118,22 @@ export class ConnectionPool {
     if (remote === undefined) return last;
     for (const node of this.#localNodes) this.#directTo(node)?.connect();
     return remote;
+  }
+
+  /**
+   * The gets of a group take turns among its replicas, because one leader would bound their rate. A
+   * get that returns a version goes to the leader, which also has the writes that are in flight.
+   */
+  #ownersFor(request: ClientRequest): readonly NodeId[] {
+    const { layout } = this.#cache;
+    const owners = this.#cache.ownersOf(request.key, this.#region);
+    if (layout === undefined || !request.ignoresContext) return owners;
+    const { catalogue, partitioner } = layout;
+    if (!suitsFollower(catalogue, request) || !catalogue.rulesOf(request.key).isLinearizable)
+      return owners;
+    if (partitioner.groupPartitionOf(request.key) === undefined) return owners;
+    const first = this.#groupGets++ % owners.length;
+    return [...owners.slice(first), ...owners.slice(0, first)];
   }
 
   /** Returns another node of the region that could take a request over from a silent one. */

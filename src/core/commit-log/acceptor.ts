@@ -64,6 +64,8 @@ export interface PlannedRows {
 export type Respond = (now: Instant, response: AcceptorResponse) => void;
 
 export class LogAcceptor {
+  /** Set while the rows get the deltas of an entry. */
+  isMerging = false;
   readonly #store: LogStore;
   readonly #rows: ChosenRows;
   readonly #replies: ReplySearch;
@@ -115,8 +117,8 @@ export class LogAcceptor {
   }
 
   /**
-   * Merges the last entry as soon as this node, its leader, knows that it is chosen. `planned` is
-   * undefined for an entry that is inherited from an earlier term.
+   * Merges the last entry as soon as this node knows that it is chosen. `planned` is undefined
+   * unless this node has proposed the entry in its present term.
    */
   onChosen(partition: number, planned: PlannedRows | undefined): MergeResult {
     const log = this.#store.log(partition);
@@ -200,6 +202,7 @@ export class LogAcceptor {
       }
       while (from < end) {
         const to = Math.min(from + size, end);
+        this.isMerging = true;
         const isStored = planned
           ? this.#rows.storeChosen(
               partition,
@@ -207,6 +210,9 @@ export class LogAcceptor {
               planned.canUseReserve,
             )
           : this.#rows.mergeChosen(partition, partOf(entry.rows, from, to), canUseReserve);
+        this.isMerging = false;
+        // Rule L55: The rows may have a part of the entry.
+        this.#store.log(partition).isExact &&= isStored;
         if (!isStored) return false;
         if ((from = to) < end) yield size;
       }
@@ -232,6 +238,8 @@ export class LogAcceptor {
     // entry at that sequence may have been replaced.
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
+    // Rule L55: Any other entry may follow some that this node has never had.
+    this.#store.log(partition).isExact &&= isNext;
     if (previous === undefined) return "gap";
     // Rule X14: A reader may rely on this node for its last entry, because another replica has
     // answered before it had that one. This ballot has gone on, so the entry is chosen.

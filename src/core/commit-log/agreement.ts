@@ -61,6 +61,6 @@ export function partitionRoot(
   return { high: hi, low: (lo ^ partitionEpoch) >>> 0 };
 }
 
-function isSameRoot(one: PartitionRoot, other: PartitionRoot): boolean {
+export function isSameRoot(one: PartitionRoot, other: PartitionRoot): boolean {
   return one !== undefined && one.high === other?.high && one.low === other.low;
 }

@@ -9,6 +9,7 @@
  *     forget    One entry is in flight at a time. An acceptor merges the previous one into its rows
  *               before it stores the next, so a log needs only two entries and no snapshots.
  *     read      The leader reads its rows, and responds once a majority has confirmed its ballot.
+ *               A follower reads its rows after a barrier, for which a majority does the same.
  *     recover   A node that has lost its disk refills its rows, and adopts the highest promise and
  *               the latest entries of all other holders, before it votes again.
  *
@@ -52,6 +53,7 @@ import type { Subsystem } from "../protocol/subsystem.ts";
 import { INTENT_PREFIX } from "../protocol/transaction-rows.ts";
 import type { RowReader } from "../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
+import { Barriers } from "./barriers.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
 import type { LogEnv, LogHost, LogReset } from "./env.ts";
@@ -126,6 +128,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   readonly #deps: CommitLogsDeps;
   readonly #env: LogEnv;
   readonly #leaders: Map<number, Leader> = new Map();
+  readonly #barriers: Map<number, Barriers> = new Map();
   readonly #currentKeys: CurrentKeys = new CurrentKeys();
   /** The partitions whose logs may have rows or holds. */
   readonly #unsettled: Set<number> = new Set();
@@ -219,6 +222,23 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
   /** Returns the term if this node leads the partition's log. */
   termOf(partition: number): Term | undefined {
     return this.#leaders.get(partition)?.term;
+  }
+
+  barriersOf(partition: number): Barriers {
+    let barriers = this.#barriers.get(partition);
+    if (barriers === undefined) {
+      this.#barriers.set(partition, (barriers = new Barriers(this.#env, partition)));
+    }
+    return barriers;
+  }
+
+  /** Reports each change of a row, other than the collection of a tombstone. */
+  onRowChanged(partition: number, key: Key): void {
+    const { acceptor, store, layout } = this.#env;
+    if (acceptor.isMerging || !this.#barriers.has(partition)) return;
+    // Rule L55: A repair may have put this row ahead of the others. Two gets of one connection
+    // could then see two commits in the wrong order.
+    if (layout().catalogue.rulesOf(key).isLinearizable) store.log(partition).isExact = false;
   }
 
   /** Whether the local row of a key can answer a get, with no confirmation and no wait. */
@@ -456,7 +476,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     this.recovery.schedule(now);
   }
 
-  onPeerLost(_now: Instant, peer: NodeId): void {
+  onPeerLost(now: Instant, peer: NodeId): void {
+    for (const barriers of this.#barriers.values()) barriers.onUnavailable(now, peer);
     for (const leader of this.#leaders.values()) leader.onPeerLost(peer);
   }
 
@@ -551,6 +572,10 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
         return this.#env.replies.onResponse(now, from, message);
       default:
         this.#deps.onResponse(from);
+        if (message.kind === "log-confirmed")
+          this.#barriers.get(partition)?.onConfirmed(now, from, message);
+        if (message.kind === "log-rejected")
+          this.#barriers.get(partition)?.onUnavailable(now, from);
         return this.#leaders.get(partition)?.onResponse(now, from, message);
     }
   }
@@ -574,6 +599,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       if (response.kind === "log-accepted" || response.kind === "log-confirmed") {
         response.root = this.#env.rootOf(partition);
       }
+      if (response.kind === "log-confirmed")
+        response.position = this.termOf(partition)?.positionIn(ballot);
       if (response.kind === "log-accepted") response.isBackedUp = this.#env.isBackedUp();
       this.#send(from, response);
     });

@@ -45,7 +45,7 @@ import {
 } from "./staged-commits.ts";
 
 /** The rows and the outcomes of a run have at most this size, or this share of an entry. */
-const RESULT_BYTES_MAX = 2 * RUN_BYTES_MAX;
+export const RESULT_BYTES_MAX: number = 2 * RUN_BYTES_MAX;
 const ENTRY_RATIO = 1 / 4;
 /** A run ends once it has opened views on stored rows of this size. */
 const LOADED_BYTES_MAX = 4 * 1024 * 1024;
@@ -318,7 +318,7 @@ function isPlain({ operation }: ClientRequest): boolean {
   return operation === "get" || operation === "put";
 }
 
-function outcomeBytes(outcome: Outcome): number {
+export function outcomeBytes(outcome: Outcome): number {
   let bytes = OUTCOME_BYTES + outcome.context.length;
   if (outcome.kind === "found") for (const { value } of outcome.siblings) bytes += value.length;
   else if (outcome.kind === "reply") bytes += outcome.command.replyBytes?.(outcome.reply) ?? 0;

@@ -51,6 +51,8 @@ export class PartitionLog {
   tail: LogTail | undefined = undefined;
   /** Whether the tail's last entry is known to be chosen, and has been merged into the rows. */
   isMerged = false;
+  /** Whether the rows are the result of exactly the entries up to the last merged one. See `barriers.ts`. */
+  isExact = false;
   /** The rest of the merge of a large entry. See `acceptor.ts`. */
   merging:
     | { readonly ballot: Ballot; readonly sequence: number; readonly steps: Steps<boolean> }
@@ -155,6 +157,8 @@ export class LogStore {
   }
 
   markLost(partition: number): void {
+    // Rule L55: The rows have lost an entry.
+    this.log(partition).isExact = false;
     this.#intact[partition >> 3]! &= ~(1 << (partition & 7));
     this.#writeIntact();
   }

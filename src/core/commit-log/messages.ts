@@ -137,9 +137,17 @@ export interface LogConfirm extends LeaderRequest {
   readonly round: number;
 }
 
+/** The leader's last chosen entry, and its `Term.token`. */
+export interface LogPosition {
+  readonly sequence: number;
+  readonly token: number;
+}
+
 export interface LogConfirmed extends Vote {
   readonly kind: "log-confirmed";
   readonly round: number;
+  /** Set by the leader of the ballot, for the barrier of a follower. See `barriers.ts`. */
+  position?: LogPosition | undefined;
 }
 
 /**

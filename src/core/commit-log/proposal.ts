@@ -40,7 +40,7 @@ export interface LogProposal {
 
 /** `voters` is a bitmask of the holders that have accepted the entry, or confirmed the term. */
 export function receiptOf(
-  { env, admitted }: PlannedWrite,
+  { env, admitted }: Pick<PlannedWrite, "env" | "admitted">,
   sequence: number,
   voters: number,
   siblings: number,

@@ -36,6 +36,7 @@ import {
   handlingMs,
   type LogAccept,
   type LogEntry,
+  type LogPosition,
   type LogTail,
   rowBytes,
 } from "./messages.ts";
@@ -183,6 +184,16 @@ export class Term implements DeadlineTarget {
   /** Whether the rows have only a part of the last entry, which is being merged in slices. */
   get isMerging(): boolean {
     return this.#merge !== undefined;
+  }
+
+  /** Returns what the barrier of a follower needs, if the rows have exactly the chosen entries. */
+  positionIn(ballot: Ballot): LogPosition | undefined {
+    // Rule L53: The sequences of two ballots can stand for different entries.
+    if (!isSameBallot(ballot, this.ballot)) return undefined;
+    // Rule L53: A follower compares its rows with these. Repair may also have given another
+    // follower a part of the entry that is being merged, which a get there may have returned.
+    if (!this.agreement.isReached() || this.isMerging) return undefined;
+    return { sequence: this.sequence, token: this.token };
   }
 
   /** Whether one row is known to have every chosen entry, so that it needs no quorum read. */

@@ -50,7 +50,7 @@ import { SizeLimits } from "../replica/size-limit/size-limits.ts";
 import { Coordinator } from "../routing/coordinator.ts";
 import { LoadMonitor } from "../routing/load/load-monitor.ts";
 import { SlowNodes } from "../routing/load/slow-nodes.ts";
-import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
+import { DAMAGED, type DiskWriteResult, type RowAddress, type RowRead } from "../storage/engine.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
 import { isDeadRow, rowDeadFromMs } from "../storage/row.ts";
 import { Pushes } from "../stream/pushes.ts";
@@ -524,8 +524,8 @@ function createReplica(
       if (node.layout.partitioner.isMisplaced(partition, key)) return;
       node.layouts.mover.onWritten(node.now, rowId);
       // The collection of a tombstone changes nothing that a plan has seen, so none starts again.
-      const isCollected = row === undefined && typeof before === "object" && isDeadRow(before, 0);
-      if (!pending.isMerging && !isCollected) node.coordinator.openKeys.onRow(key);
+      if (!pending.isMerging && !removesTombstone(before, row))
+        node.coordinator.openKeys.onRow(key);
       if (before === DAMAGED) {
         node.logs.onRowRepaired(node.now, partition);
         node.layouts.onRowReplaced(node.now, partition);
@@ -539,6 +539,7 @@ function createReplica(
       node.tombstoneGc.onRow(node.now, partition, key, before, after);
       if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
         node.antiEntropy.onChanged(node.now, partition, key);
+        if (!removesTombstone(before, after)) node.logs.onRowChanged(partition, key);
       }
       if (after !== before) node.keyWatches.onWritten(key);
       if (isReserved(key)) node.orphanedIntents.schedule(node.now, partition);
@@ -677,6 +678,10 @@ function createLogs(
     isBackedUp: () => node.journals.appender.isBackedUp,
     onLogged: (partition, key) => node.tombstoneGc.onHeld(partition, key),
   });
+}
+
+function removesTombstone(before: RowRead, after: RowRead): boolean {
+  return after === undefined && typeof before === "object" && isDeadRow(before, 0);
 }
 
 function createHandoff(node: Subsystems, journals: JournalSubsystem, pushes: Pushes): Handoff {

@@ -8,6 +8,7 @@
  * The coordinator may end a run after any command, and always does so in a Dynamo bucket. The
  * commands without an outcome have had no effect, so the caller sends them in its next run.
  */
+import { type Catalogue, hasSizeLimit } from "../model/buckets/catalogue.ts";
 import type { Outcome } from "./outcomes.ts";
 import { payloadBytes } from "./request-size.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "./requests.ts";
@@ -27,6 +28,18 @@ export function isKeyCommand({ operation, context }: ClientRequest): boolean {
 /** A run that starts with a read has no call ID, so it must not write. */
 export function mayFollow(first: ClientRequest, command: ClientRequest): boolean {
   return isKeyCommand(command) && (isReadOnly(command.operation) || !isReadOnly(first.operation));
+}
+
+/** Whether a follower may try to answer the request, if its bucket is linearizable. */
+export function suitsFollower(catalogue: Catalogue, request: ClientRequest): boolean {
+  // The leader answers an unconfirmed get without a round trip, and with its pending changes.
+  if (!isGet(request) || request.isUnconfirmed || !request.later.every(isGet)) return false;
+  // The leader evicts the keys whose use it has not seen.
+  return !hasSizeLimit(catalogue.of(request.key) ?? {});
+}
+
+function isGet({ operation }: ClientRequest): boolean {
+  return operation === "get";
 }
 
 export function runOf(first: ClientRequest, later: readonly ClientRequest[]): ClientRequest {

@@ -226,6 +226,7 @@ export interface RequestSpan {
 export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
+  readonly needsLeader?: true;
   readonly isInDoubt?: true;
   readonly skipsStall?: boolean;
   readonly runsAlone?: true;

@@ -93,6 +93,8 @@ export interface AdmittedRequest {
   readonly needsIndex?: true;
   /** Set if this node coordinates the request although it would prefer to forward it. */
   readonly runsHere?: boolean;
+  /** Set once this node, as a follower, has failed to answer the gets of the request. */
+  readonly needsLeader?: true;
   /** Set once this node has resent the request, because it may have taken effect. */
   readonly isInDoubt?: true;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */

@@ -85,7 +85,6 @@ import { Capacity } from "./capacity.ts";
 import { admit, readmit, checkLimits } from "./admission.ts";
 import type { PendingRows } from "../commit-log/pending-rows.ts";
 import type { LocalHints } from "../dynamo/env.ts";
-import { isCurrent, isFinal, respondLocally } from "./local-get.ts";
 
 /** The members of the environment that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -231,10 +230,8 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   /** Starts requests that arrived together, in order. */
   requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
     const rows = this.#prefetch(requests);
-    for (let at = 0; at < requests.length; at++) {
-      const request = requests[at]!;
-      if (!respondLocally(now, this, request)) this.request(now, request, rows[at]!, undefined);
-    }
+    for (let at = 0; at < requests.length; at++)
+      this.request(now, requests[at]!, rows[at]!, undefined);
   }
 
   /** Like `requestBatch`, for requests that peers have forwarded. */
@@ -255,10 +252,12 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   /** Whether the local row alone decides a get without options. */
   isReadLocally(rowId: RowId): boolean {
     const { catalogue } = this.layout();
-    if (catalogue.isClosed(rowId.key)) return false;
-    const rules = catalogue.rulesOf(rowId.key);
-    if (rules.isLinearizable) return isFinal(this, rowId);
-    return GetOperation.isLocalQuorum(this, rowId, rules) && isCurrent(this, rowId.partition);
+    const { partition, key } = rowId;
+    if (catalogue.isClosed(key) || this.mayBeBehind() || this.isRefilling(partition)) return false;
+    const rules = catalogue.rulesOf(key);
+    if (!rules.isLinearizable) return GetOperation.isLocalQuorum(this, rowId, rules);
+    // A get must not overtake an open write of its key.
+    return this.logs.isFinal(partition, key) && !this.openKeys.has(key);
   }
 
   /** Runs a get for which `isReadLocally` holds. */

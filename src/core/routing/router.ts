@@ -3,12 +3,14 @@
  * protocol of its bucket's kind.
  *
  *     Dynamo         any replica; the first responsive one if the request `needsCoordinator`
- *     linearizable   the first responsive replica that can lead the partition's log
+ *     linearizable   the first responsive replica that can lead the partition's log; any
+ *                    replica for gets
  */
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { isReadOnly, needsCoordinator, stepOf } from "../protocol/requests.ts";
+import { suitsFollower } from "../protocol/run.ts";
 import { formerPartitionOf } from "../quorum/bucket-rules.ts";
 import type { DynamoEnv } from "../dynamo/env.ts";
 import { GetOperation } from "../dynamo/get.ts";
@@ -17,6 +19,7 @@ import { QueryOperation } from "../dynamo/query.ts";
 import { RangeOperation } from "../dynamo/range.ts";
 import { SessionRead } from "../dynamo/session-read.ts";
 import { needsPlan, WriteOperation } from "../dynamo/write.ts";
+import { FollowerRead } from "../commit-log/follower-read.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import type { LinearizableEnv } from "../commit-log/staged-commits.ts";
 import { type CrossPartition, refusingPlan } from "../cross-partition/cross-partition.ts";
@@ -99,8 +102,8 @@ export class RequestRouter {
     isNew: boolean,
   ): CoordinatorOperation | Failed {
     const env = this.#env;
-    const forward = this.#forwardToLeader(now, admitted);
-    if (forward !== undefined) return forward;
+    const ofFollower = this.#asFollower(now, admitted);
+    if (ofFollower !== undefined) return ofFollower;
     if (formerPartitionOf(env.layout(), admitted.request) !== undefined) {
       return new FormerCallOperation(env, admitted);
     }
@@ -116,16 +119,30 @@ export class RequestRouter {
   }
 
   /** Returns undefined if this replica should lead the partition's log. */
-  #forwardToLeader(now: Instant, admitted: AdmittedRequest): ForwardOperation | undefined {
+  #asFollower(now: Instant, admitted: AdmittedRequest): CoordinatorOperation | undefined {
     const env = this.#env;
     const isInternal = admitted.onOutcome !== undefined && admitted.request.forwarded;
     if (admitted.runsHere === true || isInternal) return undefined;
     if (!env.logs.shouldLead(now, admitted.rowId.partition)) {
       return new ForwardOperation(env, admitted, "declines");
     }
-    if (!this.#isFirstResponsive(admitted)) return new ForwardOperation(env, admitted);
+    const leader = firstResponsive(env, admitted, coordinatorsOf(admitted));
+    if (leader !== env.self) {
+      return (
+        (leader && this.#followerRead(now, admitted, leader)) ?? new ForwardOperation(env, admitted)
+      );
+    }
     if (!this.needsSecondView(now, admitted)) return undefined;
     return new ForwardOperation(env, admitted, "second-view");
+  }
+
+  #followerRead(now: Instant, admitted: AdmittedRequest, leader: NodeId): FollowerRead | undefined {
+    const env = this.#env;
+    const { needsLeader, request, rowId } = admitted;
+    if (needsLeader || !suitsFollower(env.layout().catalogue, request)) return undefined;
+    const barriers = env.logs.barriersOf(rowId.partition);
+    if (!barriers.isReady(now, leader)) return undefined;
+    return new FollowerRead(env, admitted, barriers, admitLaterCommands(env, admitted));
   }
 
   /**

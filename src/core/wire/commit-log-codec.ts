@@ -11,6 +11,7 @@ import {
   type LogEntry,
   type LogEnvelope,
   type LogMessage,
+  type LogPosition,
   type LogTail,
   NO_ENTRY,
   type StoredReply,
@@ -45,6 +46,7 @@ const entry: WireField<LogEntry> = { write: writeEntry, read: readEntry };
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
 const call: WireField<CallId> = { write: writeCallId, read: readCallId };
 const previous = optional(entry);
+const position = optional(struct<LogPosition>({ sequence, token: varint }));
 const request = { partition, ballot, epoch: varint };
 
 /** Every request needs these, so their codec is written by hand. */
@@ -93,7 +95,7 @@ export const LOG_ENVELOPE: WireFields<LogEnvelope> = {
  *       accept      epoch · sequence · canUseReserve · entry · optional previous entry
  *       accepted    sequence · optional root
  *       confirm     epoch · round
- *       confirmed   round · optional root
+ *       confirmed   round · optional root · optional position
  */
 function writeMessage(writer: ByteWriter, message: LogMessage): void {
   switch (message.kind) {
@@ -116,7 +118,8 @@ function writeMessage(writer: ByteWriter, message: LogMessage): void {
     case "log-confirmed":
       writeHead(writer, CONFIRMED, message.partition, message.ballot);
       writer.varint(message.round);
-      return writeOptionalVersion(writer, message.root);
+      writeOptionalVersion(writer, message.root);
+      return position.write(writer, message.position);
     default:
       return MESSAGES.write(writer, message);
   }
@@ -152,7 +155,14 @@ function readMessage(reader: ByteReader): LogMessage {
           root,
           isBackedUp: bool.read(reader),
         }
-      : { kind: "log-confirmed", partition: log, ballot: term, round: number, root };
+      : {
+          kind: "log-confirmed",
+          partition: log,
+          ballot: term,
+          round: number,
+          root,
+          position: position.read(reader),
+        };
   }
   return {
     kind: "log-accept",

@@ -15,7 +15,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import type { Outcome } from "../../core/protocol/outcomes.ts";
+import type { LocalValue, Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type { LogRecoveryCommand, LogRecoveryReport } from "../../core/commit-log/admin.ts";
@@ -82,6 +82,11 @@ export class NodeHandle {
   /** Reads a journal at once. Returns undefined if the node is down or paused. */
   readJournal(query: JournalQuery): JournalResult | undefined {
     return this.#deps.host.readJournal(query);
+  }
+
+  /** Runs a get as an embedded store does first. Returns undefined if it needs a request. */
+  readLocal(key: Key): LocalValue {
+    return this.#deps.host.readLocal({ partition: this.#deps.partitionOf(key), key });
   }
 
   /** Reads a secondary index at once. Returns undefined if the node is down or paused. */

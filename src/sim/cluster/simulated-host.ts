@@ -36,7 +36,7 @@ import { Node } from "../../core/node/node.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { forwardRequest, hello, type Hello } from "../../core/protocol/messages.ts";
-import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { failed, type LocalValue, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/repair/anti-entropy/config.ts";
 import type { CollectionsConfig } from "../../core/replica/collections/config.ts";
@@ -50,6 +50,7 @@ import {
   type DiskWriteResult,
   JOURNAL_PARTITION,
   type RowWrite,
+  type RowAddress,
 } from "../../core/storage/engine.ts";
 import type { LogEngineSizes } from "../../core/storage/log-engine/options.ts";
 import { type LogEngineProcess, LogEngineStorage } from "../storage/log-engine-storage.ts";
@@ -444,6 +445,16 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     let result: IndexResult | undefined;
     this.#runStore(() => (result = node.readIndex(this.#scheduler.now + this.#originMs, query)));
     return result;
+  }
+
+  readLocal(row: RowAddress): LocalValue {
+    const node = this.#node;
+    if (node === undefined || this.#isPaused) return undefined;
+    let value: LocalValue;
+    this.#runStore(
+      () => (value = node.readLocal(this.#scheduler.now + this.#originMs, this.#readWall(), row)),
+    );
+    return value;
   }
 
   /** Lets a service read the running node, as `Host` does on a server. `now` is the node's time. */

@@ -44,11 +44,12 @@ test("one voter: no write of a local caller and no read takes an entry", () => {
   assert.ok(outcome?.kind === "stored" && outcome.version && outcome.context.length > 0);
   const tokens = requests.map(({ token }) => token! - requests[0]!.token!);
   assert.deepEqual(tokens, [0, 1, 2, 3, 4, 5]);
-  const absent = { ...PLAIN_GET, key: client.keyOf("{0}absent") };
-  const reads = [PLAIN_GET, { operation: "get" } as const, absent].map((get) =>
-    send(NODE, "", get),
-  );
-  assert.deepEqual(reads.map(valueOf), ["5", "5", "not-found"]);
+  const gets = [
+    { operation: "get" },
+    { operation: "get", key: client.keyOf("{0}absent") },
+  ] as const;
+  const reads = gets.map((get) => send(NODE, "", get));
+  assert.deepEqual([send(NODE, "", PLAIN_GET), ...reads].map(valueOf), ["5", "5", "not-found"]);
   assert.deepEqual(new Set(reads.map(({ token }) => token)), new Set([requests[5]!.token]));
   assert.equal(entryCount(), 0);
   check();

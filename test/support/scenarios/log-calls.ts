@@ -1,10 +1,17 @@
 /** A `logCluster` that also takes single requests, with chosen call IDs and without retries. */
 import assert from "node:assert/strict";
+import type { NodeHandle } from "#src/sim/cluster/node-handle.ts";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { utf8Decode } from "#src/core/base/utf8.ts";
 import { StatusReply } from "#src/core/commands/reply.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import { type ClientRequestInit, clientRequest, operationOf } from "#src/core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  type ClientRequestInit,
+  clientRequest,
+  operationOf,
+} from "#src/core/protocol/requests.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { type LogCluster, logCluster, ROUNDS_MS } from "./log-cluster.ts";
@@ -49,11 +56,14 @@ export function callCluster(options: Partial<SimulationOptions> = {}): CallClust
     const operation = body === undefined ? "get" : operationOf(body);
     const request = clientRequest({ operation, key, body, ...fields });
     const open: OpenRequest = { outcome: undefined, result: undefined, token: undefined };
-    sim.node(node).request(request, (outcome) => {
+    const end = (outcome: Outcome): void => {
       open.outcome = outcome;
       open.result = resultIn(outcome);
       open.token = outcome.kind === "failed" ? undefined : outcome.receipt.sequence;
-    });
+    };
+    const local = readLocally(sim.node(node), request);
+    if (local === undefined) sim.node(node).request(request, end);
+    else end(local);
     if (forMs > 0) sim.runFor(forMs);
     return open;
   };
@@ -68,6 +78,21 @@ export function callCluster(options: Partial<SimulationOptions> = {}): CallClust
     resultOf,
     ask: (node, line, fields) => resultOf(send(node, line, fields, 0)),
   };
+}
+
+/** Like an embedded store, a scenario first tries to answer a plain get without a request. */
+function readLocally(node: NodeHandle, request: ClientRequest): Outcome | undefined {
+  const { operation, ignoresContext, later, key } = request;
+  const found =
+    operation === "get" && ignoresContext && later.length === 0 ? node.readLocal(key) : undefined;
+  if (found === undefined) return undefined;
+  const siblings = found === null ? [] : [{ value: found.value }];
+  return {
+    kind: found === null ? "not-found" : "found",
+    siblings,
+    context: EMPTY_BYTES,
+    receipt: {},
+  } as unknown as Outcome;
 }
 
 export function resent(call: CallId): CallId {

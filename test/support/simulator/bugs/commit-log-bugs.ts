@@ -56,6 +56,16 @@ function readNotConfirmed(): Undo {
   );
 }
 
+/** The leader reports the entry before its last chosen one. */
+function followerMissesLastEntry(): Undo {
+  return patchMethod(Term.prototype, "positionIn", (original) => {
+    return function (this: Term, ballot) {
+      const position = original.call(this, ballot);
+      return position && { ...position, sequence: position.sequence - 1 };
+    };
+  });
+}
+
 function leaderTrustsOwnRows(): Undo {
   return patchMethod(Term.prototype, "isCurrent", () => () => true);
 }
@@ -198,6 +208,14 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "read-not-confirmed",
     stateBug("log-responses", "a leader answers reads without a quorum", readNotConfirmed),
+  ],
+  [
+    "follower-misses-last-entry",
+    stateBug(
+      "log-responses",
+      "a follower reads rows that lack the last chosen entry",
+      followerMissesLastEntry,
+    ),
   ],
   [
     "leader-trusts-own-rows",

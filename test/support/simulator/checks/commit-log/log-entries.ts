@@ -66,6 +66,13 @@ class LogEntriesChecker extends LogChecker implements LogListener {
     const { kind, partition } = message;
     if (kind !== "log-prepare" && kind !== "log-accept" && kind !== "log-confirm") return;
     const term = this.logs.ballotOf(partition, message.ballot);
+    if (kind === "log-confirm" && (term?.leader !== from || !term.isAlive)) {
+      const isPromised =
+        compareBallots(this.logs.log(from, partition).promised, message.ballot) >= 0;
+      return this.expect(isPromised, "L52", partition, () => {
+        return `${from} sent a barrier under a ballot that it has not promised`;
+      });
+    }
     const isStored =
       term?.leader === from &&
       term.layout.epochOf(partition) === message.epoch &&

@@ -4,10 +4,15 @@
  * sent after the request had arrived. No call is committed twice. A response without that evidence
  * counts as a violation even if its value happens to be right.
  *
+ * A follower needs the same votes, including the leader's, on a barrier. Its rows must have each
+ * chosen commit up to the fencing token of its response.
+ *
  * A direct commit has no chosen reply. It needs a local call on the only member, and a token that
  * a durable entry has reserved. An unconfirmed get needs no votes if it returns only versions.
  */
-import type { LogMessage } from "#src/core/commit-log/messages.ts";
+import { groupsOf, type LogMessage } from "#src/core/commit-log/messages.ts";
+import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { boundToKeys, type CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
@@ -15,10 +20,12 @@ import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
 import { DIRECT_TOKENS } from "#src/core/commit-log/direct-commits.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
+import { recordOf } from "../storage/stored-records.ts";
 import { LogChecker } from "./log-checker.ts";
 import {
   type BallotRecord,
   type ChosenReply,
+  compareBallots,
   isQuorum,
   type LogListener,
   type ProposalRecord,
@@ -26,6 +33,8 @@ import {
 } from "./log-tracker.ts";
 
 export const logResponses: CheckerFactory = (run) => new LogResponsesChecker(run);
+
+const DELTAS_KEPT = 8;
 
 interface Arrival {
   readonly request: ClientRequest;
@@ -51,6 +60,12 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   /** By the node, the sender and the ID of the request. */
   readonly #arrivals: Map<string, Arrival> = new Map();
   readonly #exchanges: Map<BallotRecord, Exchanges> = new Map();
+  /** The barriers of followers, by the node, the partition and the round. */
+  readonly #barriers: Map<string, { readonly step: number; readonly voters: Set<NodeId> }> =
+    new Map();
+  /** The chosen deltas of each row with their fencing tokens, oldest first. */
+  readonly #deltas: Map<string, { readonly token: number; readonly delta: Uint8Array }[]> =
+    new Map();
   /** By node and partition, the step from which on a quorum has confirmed the node's term. */
   readonly #confirmed: Map<string, number> = new Map();
   readonly #tokens: Map<number, number> = new Map();
@@ -75,20 +90,35 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     });
   }
 
-  onSend(_from: NodeId, _to: NodeId, message: LogMessage): void {
+  onSend(from: NodeId, _to: NodeId, message: LogMessage): void {
     if (message.kind !== "log-accept" && message.kind !== "log-confirm") return;
     const term = this.logs.ballotOf(message.partition, message.ballot);
     if (term === undefined) return;
+    if (message.kind === "log-confirm" && from !== term.leader) {
+      const { promised } = this.logs.log(from, message.partition);
+      const voters = new Set(compareBallots(promised, term.ballot) > 0 ? [] : [from]);
+      const name = `${from} ${message.partition} ${message.round}`;
+      if (!this.#barriers.has(name)) this.#barriers.set(name, { step: ++this.#step, voters });
+      return;
+    }
     const exchanges = this.#exchanges.get(term) ?? new Exchanges();
     const number = message.kind === "log-accept" ? message.sequence : -message.round;
     if (!exchanges.sent.has(number)) exchanges.sent.set(number, ++this.#step);
     this.#exchanges.set(term, exchanges);
   }
 
-  onReceive(from: NodeId, _to: NodeId, message: LogMessage): void {
+  onReceive(from: NodeId, to: NodeId, message: LogMessage): void {
     if (message.kind !== "log-accepted" && message.kind !== "log-confirmed") return;
     const { partition } = message;
     const term = this.logs.ballotOf(partition, message.ballot);
+    if (message.kind === "log-confirmed" && term && to !== term.leader) {
+      const barrier = this.#barriers.get(`${to} ${partition} ${message.round}`);
+      if (barrier?.voters.add(from).has(term.leader) !== true) return;
+      if (!isQuorum(term.layout, partition, (node) => barrier.voters.has(node))) return;
+      const name = `${to} ${partition}`;
+      this.#confirmed.set(name, Math.max(barrier.step, this.#confirmed.get(name) ?? 0));
+      return;
+    }
     const exchanges = term && this.#exchanges.get(term);
     if (exchanges === undefined || !this.logs.isCurrent(term!)) return;
     const { sent, answered } = exchanges;
@@ -107,6 +137,13 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   onChosen({ term: { partition }, name, entry }: ProposalRecord): void {
     if (this.#chosenNames.has(`${partition} ${name}`)) return;
     this.#chosenNames.add(`${partition} ${name}`);
+    for (const [group, rows] of groupsOf(entry, entry.rows).entries()) {
+      for (const { key, delta } of rows) {
+        const earlier = this.#deltas.get(`${partition} ${key}`) ?? [];
+        const latest = { token: entry.token + group, delta };
+        this.#deltas.set(`${partition} ${key}`, [...earlier.slice(-DELTAS_KEPT), latest]);
+      }
+    }
     for (const reply of repliesOf(entry)) {
       const earlier = this.#replies.get(nameOfCall(reply.call));
       this.#replies.set(nameOfCall(reply.call), { ...reply, entry: name });
@@ -161,12 +198,27 @@ class LogResponsesChecker extends LogChecker implements LogListener {
         return `${what} without a confirmation, although a command of its run has failed`;
       });
     }
-    this.expect(isConfirmed, "L13", partition, () => {
+    this.expect(isConfirmed, "L13 or L52", partition, () => {
       return `${what}, but no quorum has voted on a request that it sent afterwards`;
     });
     if (!this.counts(!this.logs.resets.has(partition))) return;
     this.expect(token >= arrival.token, "L20", partition, () => {
       return `${what} with the token ${token}, after ${arrival.token} had been returned`;
+    });
+    if (this.logs.log(node, partition).tail === undefined) return;
+    const term = this.logs.ballotOf(partition, this.logs.log(node, partition).promised);
+    if (term === undefined || term.leader === node || request.operation !== "get") return;
+    const answered = [request, ...request.later.slice(0, laterOutcomesOf(outcome).length)];
+    for (const { key } of answered) this.#checkRow(node, partition, key, token);
+  }
+
+  #checkRow(node: NodeId, partition: number, key: Key, token: number): void {
+    const last = this.#deltas.get(`${partition} ${key}`)?.findLast((each) => each.token <= token);
+    const record = recordOf(this.run.storedRow(node, partition, key));
+    // An absent row may have been collected.
+    if (last === undefined || record === undefined) return;
+    this.expect(record.absorbs(decodeRecord(last.delta)!), "L54 or L55", partition, () => {
+      return `${node} answered a get of ${key} from a row that lacks the commit ${last.token}`;
     });
   }
 
