@@ -11,6 +11,8 @@
  * a durable entry has reserved. An unconfirmed get needs no votes if it returns only versions.
  */
 import { groupsOf, type LogMessage } from "#src/core/commit-log/messages.ts";
+import { contains } from "#src/core/model/causality/context.ts";
+import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import type { Key } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
@@ -215,9 +217,13 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   #checkRow(node: NodeId, partition: number, key: Key, token: number): void {
     const last = this.#deltas.get(`${partition} ${key}`)?.findLast((each) => each.token <= token);
     const record = recordOf(this.run.storedRow(node, partition, key));
-    // An absent row may have been collected.
-    if (last === undefined || record === undefined) return;
-    this.expect(record.absorbs(decodeRecord(last.delta)!), "L54 or L55", partition, () => {
+    // Tombstone GC may have collected the row, or have pruned its context.
+    if (last === undefined || record === undefined || record === EMPTY_RECORD) return;
+    const { dots } = record.join(decodeRecord(last.delta)!);
+    const hasCommit =
+      dots.length === record.dots.length &&
+      dots.every((dot) => contains(record.context, dot, dot.n));
+    this.expect(hasCommit, "L54 or L55", partition, () => {
       return `${node} answered a get of ${key} from a row that lacks the commit ${last.token}`;
     });
   }
