@@ -54,17 +54,19 @@ export async function testDocker(name: string, image: string): Promise<void> {
   }
 }
 
-/** Compose builds `image` itself, as it does for a user. */
+/** Compose builds `image` itself, as it does for a user, unless there is an `existingImage`. */
 export async function testCompose(
   project: string,
   image: string,
   bases: Readonly<Record<string, string>>,
+  existingImage: string | undefined,
 ): Promise<void> {
   const files = ["--file=deploy/compose.yaml", "--file=test/long/deploy/fixtures/compose.yaml"];
   const compose = (...args: string[]): Promise<string> => {
     const env = { ...bases, IMAGE: image };
     return run("docker", ["compose", `--project-name=${project}`, ...files, ...args], { env });
   };
+  const up = ["up", "--wait", ...(existingImage === undefined ? [] : ["--no-build"])];
   const addressOf = (node: string): PublishedAddress => {
     return (port) => compose("port", node, `${port}`);
   };
@@ -76,7 +78,8 @@ export async function testCompose(
   };
   try {
     await step("start three healthy nodes", async () => {
-      await compose("up", "--wait");
+      if (existingImage !== undefined) await run("docker", ["tag", existingImage, image]);
+      await compose(...up);
       const health = await compose("ps", "--format={{.Health}}");
       assert.deepEqual(health.split("\n"), ["healthy", "healthy", "healthy"]);
     });
@@ -86,7 +89,7 @@ export async function testCompose(
     });
     await step("keep the data across down and up", async () => {
       await compose("down");
-      await compose("up", "--wait");
+      await compose(...up);
       await checkAllNodes();
     });
   } catch (error) {

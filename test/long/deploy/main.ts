@@ -16,6 +16,7 @@ const { values, positionals } = parseArgs({
     "allow-uncached-dns": { type: "boolean", default: false },
     "build-image": { type: "string" },
     "run-image": { type: "string" },
+    image: { type: "string" },
     "load-command": { type: "string" },
     repository: { type: "string", default: "localhost/gramme" },
   },
@@ -39,9 +40,14 @@ const bases = {
   ...(values["run-image"] !== undefined && { RUN_IMAGE: values["run-image"] }),
 };
 
+if (values.image !== undefined && Object.keys(bases).length > 0) {
+  console.error("--image tests an existing image, so remove --build-image and --run-image");
+  process.exit(2);
+}
+
 const TESTS: Readonly<Record<string, () => Promise<void>>> = {
   docker: () => testDocker(name, image),
-  compose: () => testCompose(name, `${repository}:${id}-compose`, bases),
+  compose: () => testCompose(name, `${repository}:${id}-compose`, bases, values.image),
   chart: () =>
     testChart(`${name}-chart`, { repository, tag }, nextTag, values["allow-uncached-dns"]),
   tls: () => testTls(`${name}-tls`, { repository, tag }),
@@ -53,9 +59,13 @@ const usesKubernetes = parts.some((part) => !DOCKER_PARTS.includes(part));
 if (usesKubernetes) {
   console.log(`Kubernetes context: ${await run("kubectl", ["config", "current-context"])}`);
 }
-await step("build the images", async () => {
-  const args = Object.entries(bases).map(([key, value]) => `--build-arg=${key}=${value}`);
-  await run("docker", ["build", "--file=deploy/Dockerfile", `--tag=${image}`, ...args, "."]);
+await step("prepare the images", async () => {
+  if (values.image === undefined) {
+    const args = Object.entries(bases).map(([key, value]) => `--build-arg=${key}=${value}`);
+    await run("docker", ["build", "--file=deploy/Dockerfile", `--tag=${image}`, ...args, "."]);
+  } else {
+    await run("docker", ["tag", values.image, image]);
+  }
   const input = `FROM ${image}\nLABEL org.opencontainers.image.revision=${nextTag}\n`;
   await run("docker", ["build", `--tag=${nextImage}`, "-"], { input });
 });
