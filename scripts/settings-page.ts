@@ -9,15 +9,23 @@ import { formatDefault, type Setting } from "#src/server/config/setting.ts";
 
 export const PAGE = "docs/reference/configuration.md";
 
+const TABLES = /(<!-- ([\w,]+) -->\n).*?(<!-- \/\2 -->)/gs;
+
 const HEAD = ["| Key | Description | Default | Flag and variable |", "|---|---|---|---|"];
 
 /** Matches allowed values that are names, such as "log, rocksdb or lmdb". */
 const CHOICES = /^(?!true )[a-z-]+(, | or )/;
 
-/** Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. */
+/**
+ * Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. A
+ * marker can name several sections, separated by commas.
+ */
 export function withSettings(page: string): string {
-  return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
-    const rows = SETTINGS.filter(({ section }) => (section || "node") === name).map(formatRow);
+  return page.replace(TABLES, (_, begin: string, names: string, end: string) => {
+    const rows = names
+      .split(",")
+      .flatMap((name) => SETTINGS.filter(({ section }) => (section || "node") === name))
+      .map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
 }
