@@ -1,5 +1,5 @@
 /**
- * The overlay's tuning parameters. docs/internals/kademlia.md has measurements for the defaults.
+ * The overlay's tuning parameters. See docs/internals/kademlia.md.
  *
  * In the terms of the Kademlia paper, `bucketSize` is k and `lookupConcurrency` is alpha.
  *

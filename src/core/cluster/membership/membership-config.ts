@@ -2,7 +2,7 @@
  * Failure detector settings, with defaults for a local network.
  *
  * The three intervals determine the cost and speed of detection, and the multipliers determine its
- * accuracy. docs/internals/membership.md has measurements for the defaults.
+ * accuracy. See docs/internals/membership.md.
  */
 import { DEFAULT_CONFIG } from "../../protocol/config.ts";
 
