@@ -22,7 +22,7 @@
 mtype = { L52_SENT, L52_QUORUM, L52_LEADER, L52_BALLOT, L52_ROUND, L52_RESTART, L52_VOTE,
   L52_PROMISE, L53_TERM, L53_BALLOT, L53_AGREEMENT, L53_MERGE, L54_BEHIND, L54_MERGE, L54_BALLOT,
   L54_SEQUENCE, L55_ROOT, L55_SEQUENCE, L55_SERVE, L55_SKIP, L55_UNSTORED, L55_BALLOT, L55_LOSS,
-  L55_FULL, L55_DAMAGE, L55_REPAIR, L56_HOLD, L56_MERGED }
+  L55_RECOVERY, L55_FULL, L55_DAMAGE, L55_REPAIR, L56_HOLD, L56_MERGED }
 #define KEEPS(rule) (WITHOUT != rule)
 #define WHEN(condition, statements) if :: condition -> statements :: else fi
 #define MAX(x, y) ((x) > (y) -> (x) : (y))
@@ -129,7 +129,7 @@ active [BALLOTS] proctype term() {
    it. Without a vote, it is the tail that a recovery has found. A skip must clear `isExact` before
    that merge, because the new entry may never be stored (L55_UNSTORED). */
 #define MAY_ACCEPT (isSent[next] && next > tail && (BALLOT(next) >= promised[0] || !canVote))
-#define IS_SKIP (SEQUENCE(next) > SEQUENCE(tail) + 1)
+#define IS_SKIP (SEQUENCE(next) > SEQUENCE(tail) + 1 && (canVote || KEEPS(L55_RECOVERY)))
 #define PREVIOUS (SEQUENCE(next) -> DELTAS(SEQUENCE(next) - 1) : 0)
 #define IS_PREVIOUS_MERGED (next == tail + 1 && isMerged)
 inline mergePrevious(keys) {

@@ -34,6 +34,7 @@ const SEARCHES: Readonly<Record<string, Search<Bounds>>> = {
       L55_UNSTORED: ONE_TERM,
       L55_BALLOT: { ENTRIES: 2, HOLDS: 0, FAULTS: 0 },
       L55_LOSS: SMALLEST,
+      L55_RECOVERY: ONE_TERM,
       L55_FULL: ONE_TERM,
       L55_DAMAGE: ONE_TERM,
       L55_REPAIR: SMALLEST,
