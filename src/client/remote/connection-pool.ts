@@ -129,8 +129,9 @@ export class ConnectionPool {
     const owners = this.#cache.ownersOf(request.key, this.#region);
     if (layout === undefined || !request.ignoresContext) return owners;
     const { catalogue, partitioner } = layout;
-    if (!suitsFollower(catalogue, request) || !catalogue.rulesOf(request.key).isLinearizable)
+    if (!suitsFollower(catalogue, request) || !catalogue.rulesOf(request.key).isLinearizable) {
       return owners;
+    }
     if (partitioner.groupPartitionOf(request.key) === undefined) return owners;
     const first = this.#groupGets++ % owners.length;
     return [...owners.slice(first), ...owners.slice(0, first)];

@@ -164,7 +164,9 @@ export class LogAcceptor {
     // An entry of several groups is never very large, and its groups reach a journal in one turn. A
     // journal that was turned on between them would seem to have all commits from there on.
     if (entry.rows.length <= this.#sliceRows || entry.groupSizes.length > 1) {
-      return complete(this.#merge(partition, entry, planned, canUseReserve)) ? "merged" : "full";
+      return complete(this.#merge(partition, entry, planned, canUseReserve))
+        ? "merged"
+        : this.#onFull(partition);
     }
     const log = this.#store.log(partition);
     // Rule L42: A new term merges the whole entry again, because a row may have been lost since.
@@ -178,7 +180,13 @@ export class LogAcceptor {
     const step = advance(log.merging.steps, this.#sliceRows);
     if (step.done !== true) return "merging";
     log.merging = undefined;
-    return step.value ? "merged" : "full";
+    return step.value ? "merged" : this.#onFull(partition);
+  }
+
+  #onFull(partition: number): "full" {
+    // Rule L55: The rows may have a part of the entry.
+    this.#store.log(partition).isExact = false;
+    return "full";
   }
 
   *#merge(
@@ -211,8 +219,6 @@ export class LogAcceptor {
             )
           : this.#rows.mergeChosen(partition, partOf(entry.rows, from, to), canUseReserve);
         this.isMerging = false;
-        // Rule L55: The rows may have a part of the entry.
-        this.#store.log(partition).isExact &&= isStored;
         if (!isStored) return false;
         if ((from = to) < end) yield size;
       }

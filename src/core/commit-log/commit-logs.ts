@@ -53,7 +53,7 @@ import type { Subsystem } from "../protocol/subsystem.ts";
 import { INTENT_PREFIX } from "../protocol/transaction-rows.ts";
 import type { RowReader } from "../storage/engine.ts";
 import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
-import { Barriers } from "./barriers.ts";
+import { Barriers } from "./followers/barriers.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
 import type { LogEnv, LogHost, LogReset } from "./env.ts";
@@ -184,6 +184,8 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       resign: (now, partition) => this.#leaders.get(partition)?.resign(now),
       onReset: (partition) => effects.emit({ kind: "log-reset", partition }),
       onRestored: (now, partition) => {
+        // Rule L55: A comparison of the roots may have ended during the recovery.
+        store.log(partition).isExact = false;
         // Rule X14: The entries of the other holders have replaced those of this node.
         if (store.log(partition).tail !== undefined) store.skippedAt = now;
         this.#watch(now, partition);
@@ -572,10 +574,12 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
         return this.#env.replies.onResponse(now, from, message);
       default:
         this.#deps.onResponse(from);
-        if (message.kind === "log-confirmed")
+        if (message.kind === "log-confirmed") {
           this.#barriers.get(partition)?.onConfirmed(now, from, message);
-        if (message.kind === "log-rejected")
+        }
+        if (message.kind === "log-rejected") {
           this.#barriers.get(partition)?.onUnavailable(now, from);
+        }
         return this.#leaders.get(partition)?.onResponse(now, from, message);
     }
   }
@@ -599,8 +603,9 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       if (response.kind === "log-accepted" || response.kind === "log-confirmed") {
         response.root = this.#env.rootOf(partition);
       }
-      if (response.kind === "log-confirmed")
+      if (response.kind === "log-confirmed") {
         response.position = this.termOf(partition)?.positionIn(ballot);
+      }
       if (response.kind === "log-accepted") response.isBackedUp = this.#env.isBackedUp();
       this.#send(from, response);
     });

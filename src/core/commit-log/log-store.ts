@@ -51,7 +51,10 @@ export class PartitionLog {
   tail: LogTail | undefined = undefined;
   /** Whether the tail's last entry is known to be chosen, and has been merged into the rows. */
   isMerged = false;
-  /** Whether the rows are the result of exactly the entries up to the last merged one. See `barriers.ts`. */
+  /**
+   * Whether a follower's rows are known to be the result of exactly the entries up to the last
+   * merged one. See `followers/barriers.ts`.
+   */
   isExact = false;
   /** The rest of the merge of a large entry. See `acceptor.ts`. */
   merging:

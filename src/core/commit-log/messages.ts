@@ -146,7 +146,7 @@ export interface LogPosition {
 export interface LogConfirmed extends Vote {
   readonly kind: "log-confirmed";
   readonly round: number;
-  /** Set by the leader of the ballot, for the barrier of a follower. See `barriers.ts`. */
+  /** The leader of the ballot sets it for a barrier. See `followers/barriers.ts`. */
   position?: LogPosition | undefined;
 }
 

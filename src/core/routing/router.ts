@@ -19,7 +19,7 @@ import { QueryOperation } from "../dynamo/query.ts";
 import { RangeOperation } from "../dynamo/range.ts";
 import { SessionRead } from "../dynamo/session-read.ts";
 import { needsPlan, WriteOperation } from "../dynamo/write.ts";
-import { FollowerRead } from "../commit-log/follower-read.ts";
+import { FollowerRead } from "../commit-log/followers/follower-read.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import type { LinearizableEnv } from "../commit-log/staged-commits.ts";
 import { type CrossPartition, refusingPlan } from "../cross-partition/cross-partition.ts";

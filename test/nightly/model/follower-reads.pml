@@ -1,5 +1,5 @@
 /*
- * A model of the gets that a follower answers, for spin. It follows src/core/commit-log/barriers.ts,
+ * A model of the gets that a follower answers, for spin. It follows src/core/commit-log/followers/,
  * and assumes the rules that commit-log.pml checks. docs/internals/testing.md says what it leaves
  * out. follower-reads.test.ts sets these macros:
  *

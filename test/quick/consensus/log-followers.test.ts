@@ -9,10 +9,11 @@ import { recordBytesOf } from "#src/core/storage/row.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { OpenRequest } from "../../support/scenarios/log-calls.ts";
+import { PARTITION, SteppedLogs, type SteppedNode } from "../../support/scenarios/stepped-logs.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
 import { valueOf } from "../../support/scenarios/one-member.ts";
 import {
-  put,
+  put as putItem,
   type TestScope,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
@@ -463,18 +464,109 @@ test("rule L56: a follower answers no get of a held scope, and those of other sc
   const get = ({ key }: TestScope): OpenRequest => send(low.follower, "", { key });
   const readerOf = ({ outcome }: OpenRequest) =>
     (outcome as { receipt: CoreReceipt }).receipt.coordinator;
-  assert.equal(commit([put(low.key, "1"), put(high.key, "1")]).result, "result");
+  assert.equal(commit([putItem(low.key, "1"), putItem(high.key, "1")]).result, "result");
   sim.runFor(IDLE_MS);
   get(low);
   assert.equal(readerOf(get(low)), low.follower);
   const finishes = holdSteps("apply");
-  assert.equal(commit([put(low.key, "2"), put(high.key, "2")]).result, "result");
+  assert.equal(commit([putItem(low.key, "2"), putItem(high.key, "2")]).result, "result");
   const held = get(low);
   assert.deepEqual([held.outcome, readerOf(get(beside))], [undefined, low.follower]);
   finishes.release();
   const after = get(low);
   assert.deepEqual([valueOf(held), valueOf(after), readerOf(after)], ["2", "2", low.follower]);
   settle();
+});
+
+test("rule L55: a root shows nothing once the follower has skipped to a later entry", () => {
+  const { sim, first, third, put, start, hold, read, check } = withFollower();
+  hold(...REPAIRS);
+  const lost = hold({ to: third, kind: "log-confirmed" });
+  read();
+  lost.stop();
+  sim.runFor(IDLE_MS);
+  const late = hold({ to: third, kind: "log-confirmed" });
+  start(third, getOf(KEY));
+  const missed = hold({ to: third, kind: "log-accept" });
+  assert.equal(put(first, "2"), "ok");
+  sim.runFor(200);
+  missed.stop();
+  sim.runFor(500);
+  late.release();
+  assert.deepEqual(read(), [["2"], first]);
+  check();
+});
+
+/** Makes the node compare its root with that of the leader, and returns whether they are equal. */
+function compareRoots(cluster: SteppedLogs, node: SteppedNode, leader: SteppedNode): boolean {
+  const isReady = (): boolean => node.logs.barriersOf(PARTITION).isReady(cluster.now, leader.id);
+  cluster.runFor(200);
+  for (let count = 0; count < 2; count++) isReady();
+  cluster.settle();
+  return isReady();
+}
+
+const barriersIn = ({ sent }: SteppedLogs): string[] =>
+  sent.flatMap(({ to, message }) => (message.kind === "log-confirm" ? [to] : []));
+
+test("a comparison is one message to the leader, which a node without a log does not send", () => {
+  const cluster = new SteppedLogs("abcde");
+  const [a, , c] = cluster.nodes;
+  assert.deepEqual([compareRoots(cluster, c, a), barriersIn(cluster)], [false, []]);
+  for (const name of ["x", "y"]) a.write(name);
+  cluster.runFor(IDLE_MS);
+  cluster.hold({ kind: "log-accepted" });
+  a.write("z");
+  assert.deepEqual([compareRoots(cluster, c, a), barriersIn(cluster)], [true, ["a"]]);
+  c.logs.barriersOf(PARTITION).add(() => {});
+  cluster.settle();
+  assert.deepEqual(barriersIn(cluster), ["a", "a", "b", "d", "e"]);
+});
+
+test("rule L52: a follower without its vote sends no barrier", (t) => {
+  const cluster = new SteppedLogs();
+  const [a, , c] = cluster.nodes;
+  a.write("x");
+  t.mock.method(c.logs.recovery, "isIntact", () => false);
+  assert.deepEqual([compareRoots(cluster, c, a), barriersIn(cluster)], [false, []]);
+});
+
+test("rule L54: a follower does not merge the entry of another ballot at the leader's sequence", () => {
+  const cluster = new SteppedLogs("abcde");
+  const [a, b, c] = cluster.nodes;
+  a.write("x");
+  cluster.runFor(IDLE_MS);
+  cluster.hold({ from: "a", to: "bde" }, { from: "c", kind: "log-promised" });
+  a.write("lost");
+  a.crash();
+  cluster.hold({ to: "c", kind: "log-accept" });
+  assert.equal(b.write("y"), "chosen");
+  assert.equal(b.log.tail!.sequence, c.log.tail!.sequence);
+  b.logs.termOf(PARTITION)!.confirm(Infinity, () => {});
+  cluster.settle();
+  c.logs.barriersOf(PARTITION).isReady(cluster.now, b.id);
+  cluster.settle();
+  assert.ok(cluster.sent.some(({ to, message }) => to === c.id && isOfLeader(message)));
+  assert.deepEqual([...c.rows], ["x"]);
+});
+
+test("rule L55: a follower compares its root again after it has lost a row, and after its recovery", () => {
+  const cluster = new SteppedLogs();
+  const [a, , c] = cluster.nodes;
+  const isReady = (): boolean => c.logs.barriersOf(PARTITION).isReady(cluster.now, a.id);
+  a.write("x");
+  assert.ok(compareRoots(cluster, c, a));
+  c.logs.recovery.onRowLost(cluster.now, PARTITION);
+  assert.ok(!isReady());
+  c.endRefill();
+  cluster.runFor(IDLE_MS);
+  const late = cluster.hold({ to: "c", kind: "log-confirmed" });
+  assert.ok(!compareRoots(cluster, c, a));
+  c.logs.recovery.onRowLost(cluster.now, PARTITION);
+  late.release();
+  c.endRefill();
+  cluster.runFor(10);
+  assert.deepEqual([c.hasVote, isReady()], [true, false]);
 });
 
 /** Sends the row of a key from one node to another, as a read repair does. */

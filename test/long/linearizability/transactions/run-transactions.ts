@@ -124,7 +124,11 @@ class TransactionRun {
     this.#nodes = nodes;
     this.#disks = disks;
     this.#random = new Random(plan.seed);
-    this.#workload = new Workload(this.#stores, this.#random.fork("calls"));
+    this.#workload = new Workload(
+      this.#stores,
+      nodes.httpPorts.slice(0, plan.nodes),
+      this.#random.fork("calls"),
+    );
   }
 
   async run(): Promise<readonly string[]> {

@@ -16,6 +16,8 @@ export interface Account {
   readonly transfers: readonly number[];
 }
 
+const HTTP_MS_MAX = 500;
+
 export interface Place {
   readonly bucket: string;
   readonly key: string;
@@ -50,6 +52,7 @@ export class Workload {
   /** While this is set, the callers do not pause, so that a fault meets many open transactions. */
   isHurried = false;
   readonly #stores: readonly Store[];
+  readonly #httpPorts: readonly number[];
   readonly #random: Random;
   readonly #open = Array.from({ length: OPEN_LISTS }, (_, list) => ({ list, appends: 0 }));
   #listCount = OPEN_LISTS;
@@ -57,8 +60,9 @@ export class Workload {
   #isRunning = false;
   #loops: Promise<void>[] = [];
 
-  constructor(stores: readonly Store[], random: Random) {
+  constructor(stores: readonly Store[], httpPorts: readonly number[], random: Random) {
     this.#stores = stores;
+    this.#httpPorts = httpPorts;
     this.#random = random;
   }
 
@@ -183,15 +187,35 @@ export class Workload {
     await this.#call("get", async (steps) => {
       const read = await (isCollection
         ? collectionsOf(db, bucket).valueList(key).values()
-        : valuesOf(db, bucket).get(key));
+        : this.#getOnAnyNode(valuesOf(db, bucket), key));
       steps.push({ key, read: read ?? [] });
     });
   }
 
   async #getAccount(db: Store, place: Place): Promise<void> {
     await this.#call("get", async (steps) => {
-      steps.push(...readsOf(place, (await accountsOf(db, place.bucket).get(place.key))!));
+      steps.push(
+        ...readsOf(place, (await this.#getOnAnyNode(accountsOf(db, place.bucket), place.key))!),
+      );
     });
+  }
+
+  /** The client sends the gets of a sharded bucket to their leaders, and HTTP reaches followers. */
+  async #getOnAnyNode<Value>(
+    bucket: { readonly name: string; get(key: string): Promise<Value | undefined> },
+    key: string,
+  ): Promise<Value | undefined> {
+    const origin = `http://127.0.0.1:${this.#random.pick(this.#httpPorts)}`;
+    const url = `${origin}/v1/kv/${bucket.name}/${encodeURIComponent(key)}`;
+    try {
+      const response = await fetch(url, { signal: AbortSignal.timeout(HTTP_MS_MAX) });
+      const body = await response.text();
+      if (response.status === 404) return undefined;
+      if (response.ok) return JSON.parse(body) as Value;
+    } catch {
+      // The node is down or paused.
+    }
+    return bucket.get(key);
   }
 
   /** Each run of the callback appends other elements, and only those of the last may appear. */

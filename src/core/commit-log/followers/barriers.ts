@@ -18,18 +18,18 @@
  * A follower whose rows are not known to be exact forwards its gets, and sends barriers only to
  * compare the roots. So does one whose last barrier has failed, for whatever reason.
  */
-import { assert } from "../base/assert.ts";
-import { Deadline, type DeadlineTarget } from "../base/deadlines.ts";
-import type { Instant } from "../base/instant.ts";
-import type { NodeId } from "../model/node-id.ts";
-import { type Ballot, isSameBallot } from "../protocol/ballot.ts";
-import type { ScopeHold } from "../protocol/cross-partition.ts";
-import { isSameRoot } from "./agreement.ts";
-import type { LogEnv } from "./env.ts";
-import type { LogConfirmed, LogEntry, LogPosition, PartitionRoot } from "./messages.ts";
-import { Voters } from "./voters.ts";
+import { assert } from "../../base/assert.ts";
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { NodeId } from "../../model/node-id.ts";
+import { type Ballot, isSameBallot } from "../../protocol/ballot.ts";
+import type { ScopeHold } from "../../protocol/cross-partition.ts";
+import { isSameRoot } from "../agreement.ts";
+import type { LogEnv } from "../env.ts";
+import type { LogConfirmed, LogEntry, LogPosition, PartitionRoot } from "../messages.ts";
+import { Voters } from "../voters.ts";
 
-/** Gets wait this long for a barrier, plus twice the time of the last one. The leader then runs them. */
+/** Gets wait this long for a barrier, plus twice the time of the last, and are then forwarded. */
 const WAIT_MS = 50;
 /** The time limit of a barrier that only compares the roots, and the pause after a failure. */
 const COMPARISON_MS = { max: 1_000, pause: 100 };
@@ -81,7 +81,7 @@ export class Barriers implements DeadlineTarget {
     this.#round = env.random.integer(2 ** 48);
   }
 
-  /** Whether a get should wait for a barrier. Otherwise this may start a comparison of the roots. */
+  /** Whether a get should wait for a barrier. Otherwise this may compare the roots. */
   isReady(now: Instant, leader: NodeId): boolean {
     this.#leader = leader;
     if (this.#env.store.log(this.#partition).isExact) return true;
@@ -90,7 +90,7 @@ export class Barriers implements DeadlineTarget {
   }
 
   /** Calls the waiter once, and never at once. */
-  await(waiter: BarrierWaiter): void {
+  add(waiter: BarrierWaiter): void {
     // Rule L52: The votes of the barrier in flight may be older than this get.
     this.#waiters.push(waiter);
     this.#defer();
@@ -155,8 +155,7 @@ export class Barriers implements DeadlineTarget {
     // Rule L52: This node counts its own promise, which it may have forgotten. Its own term would
     // take the confirmations of a barrier for those of its rounds.
     const mayConfirm = this.#env.canVote(partition) && ballot.proposer !== this.#env.proposer;
-    const isUseful = tail !== undefined && (isExact || waiters.length === 0);
-    if (!mayConfirm || !isUseful) return this.#end(now, undefined);
+    if (!mayConfirm || tail === undefined) return this.#end(now, undefined);
     const request = { kind: "log-confirm", partition, ballot, epoch: voters.epoch, round } as const;
     const needsOthers = isExact && !voters.isQuorum(confirmed | voters.bitOf(leader));
     for (const node of needsOthers ? voters.nodes : [leader]) {
@@ -201,8 +200,9 @@ export class Barriers implements DeadlineTarget {
     const { store, rootOf } = this.#env;
     const merged = this.#lastMerged;
     // Rule L55: A node that refills, or has a damaged row, has no root.
-    if (!store.log(this.#partition).isExact || !merged || !rootOf(this.#partition))
+    if (!store.log(this.#partition).isExact || !merged || !rootOf(this.#partition)) {
       return undefined;
+    }
     const { holds, token, groupSizes } = merged.entry;
     assert(merged.sequence >= position.sequence, "exact rows lack entry {}", position.sequence);
     // Rule L20: The entry may be later than the leader's response.

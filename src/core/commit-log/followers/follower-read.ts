@@ -2,16 +2,16 @@
  * Answers a run of gets from the rows of a follower, after a barrier (`barriers.ts`). The run ends
  * at the first get that needs more than its row. If that is its first one, the leader runs it.
  */
-import type { Instant } from "../base/instant.ts";
-import { scopeOf } from "../model/ring/scope.ts";
-import { failed, type Outcome } from "../protocol/outcomes.ts";
-import type { ClientRequest } from "../protocol/requests.ts";
-import { type AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
+import type { Instant } from "../../base/instant.ts";
+import { scopeOf } from "../../model/ring/scope.ts";
+import { failed, type Outcome } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "../../quorum/operation.ts";
 import type { BarrierResult, Barriers } from "./barriers.ts";
-import { outcomeBytes, RESULT_BYTES_MAX } from "./later-commands.ts";
-import { plainGet } from "./plain-commands.ts";
-import { receiptOf } from "./proposal.ts";
-import type { LinearizableEnv } from "./staged-commits.ts";
+import { outcomeBytes, RESULT_BYTES_MAX } from "../later-commands.ts";
+import { plainGet } from "../plain-commands.ts";
+import { receiptOf } from "../proposal.ts";
+import type { LinearizableEnv } from "../staged-commits.ts";
 
 export class FollowerRead extends CoordinatorOperation {
   declare readonly env: LinearizableEnv;
@@ -33,7 +33,7 @@ export class FollowerRead extends CoordinatorOperation {
     const { env, admitted } = this;
     env.deadlines.set(this.deadline, admitted.deadlineAt);
     admitted.timer.begin(now, "replicas");
-    this.#barriers.await((at, result) => {
+    this.#barriers.add((at, result) => {
       // Rule L52: A new epoch restarts the request, because its key may have moved.
       if (this.hasResponded) return;
       const [first, ...later] = result === undefined ? [] : this.#read(at, result);
@@ -57,8 +57,6 @@ export class FollowerRead extends CoordinatorOperation {
       bytes += outcomeBytes(outcome);
       if (bytes > RESULT_BYTES_MAX && outcomes.length > 0) break;
       outcomes.push(outcome);
-      // A request that fails has no later outcomes.
-      if (outcomes[0]!.kind === "failed") break;
     }
     return outcomes;
   }
