@@ -189,6 +189,8 @@ export class LaterCommands {
       ? plainGet(this.#now, env, admitted, get, receipt)
       : undefined;
     if (outcome === undefined) {
+      // Rule L52: The whole run would wait until the pending changes of this key are chosen.
+      if (admitted.request.isShared) return false;
       const row =
         this.#isReady({ keys: [get.key], needsQuorum: true }) && this.#write.keys.row(get.key);
       if (row === false || row === DAMAGED) return false;

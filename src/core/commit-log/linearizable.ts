@@ -41,7 +41,7 @@ import {
   stepOf,
 } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
-import { laterOutcomesOf } from "../protocol/run.ts";
+import { laterOutcomesOf, WOULD_WAIT } from "../protocol/run.ts";
 import type { RequestChanges } from "../quorum/env.ts";
 import { reachableNodes } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../quorum/operation.ts";
@@ -205,6 +205,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       return this.#startOver(now);
     }
     const held = term.holds.size > 0 ? this.#holdOf(term) : undefined;
+    if (this.admitted.request.isShared) return this.#runShared(now, term, held);
     // Rule X2: The rows may lack a committed transaction, whose deltas rest on them.
     if (held !== undefined) return this.#awaitRelease(now, held);
     this.#heldSince = undefined;
@@ -215,6 +216,15 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       if (result !== undefined) return this.#onPlanned(now, result, NO_READS);
     }
     this.#prepare(now, term);
+  }
+
+  #runShared(now: Instant, term: Term, held: HeldScope | undefined): void {
+    // Rule L22: If the run has acted already, a refusal would make its commands act again.
+    if (!this.isFirstOfCall(now)) return;
+    const result = held === undefined && mayRunPlain(this, term) ? runPlain(now, this) : undefined;
+    // Rule L52: A prepare or a plan could wait for the key, and with it all other connections.
+    if (result === undefined) this.#refuse(now, WOULD_WAIT);
+    else this.#onPlanned(now, result, NO_READS);
   }
 
   #holdOf({ holds }: Term): HeldScope | undefined {
@@ -251,6 +261,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** Step 2: Brings the rows of the plan up to date, and looks for a stored reply of the call. */
   #prepare(now: Instant, term: Term): void {
+    assert(!this.admitted.request.isShared, "a shared run would wait for its keys");
     let reads!: Reads;
     const isPrepared = this.keys.prepare(
       now,

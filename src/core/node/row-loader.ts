@@ -27,6 +27,7 @@ import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { storedBounds, isValidRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
+import { WOULD_WAIT } from "../protocol/run.ts";
 import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import type { RowLoads, RowRange } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
@@ -185,6 +186,11 @@ export class RowLoader implements KeyLoader {
 
   #holdRequest(now: Instant, input: HeldRequest): boolean {
     const request = requestOf(input);
+    // Rule L52: Each command would wait for the rows of all. Only the log can refuse a resent run.
+    if (request.isShared && request.call?.isResent !== true) {
+      this.#deps.inputs.reject(input, WOULD_WAIT);
+      return true;
+    }
     const timeoutMs = timeoutMsOf(request, this.#deps.config);
     // The coordinator rejects a request for which it has no capacity.
     if (!this.#deps.inputs.hasCapacity(now, timeoutMs)) return false;

@@ -86,6 +86,8 @@ export interface RequestOf<Operation, Body> {
    * caller that checks the version afterward may set it, and no option of the API does.
    */
   readonly isUnconfirmed: boolean;
+  /** Set for a run of gets or puts from several connections, which must not wait for a key. */
+  readonly isShared: boolean;
   /** The kind that a new handle expects of its bucket. A node refuses the request otherwise. */
   readonly statedKind: BucketKind | undefined;
   /** Set for a write that its caller resends after a lost response. It acts at most once. */
@@ -174,6 +176,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     ignoresContext: init.ignoresContext ?? false,
     isOrdered: init.isOrdered ?? false,
     isUnconfirmed: init.isUnconfirmed ?? false,
+    isShared: init.isShared ?? false,
     statedKind: init.statedKind,
     call: init.call,
     later: init.later ?? NO_COMMANDS,
@@ -194,7 +197,7 @@ export function operationOf({ command }: CommandCall): "query" | "mutate" {
 export function withEnvelope(
   request: ClientRequest,
   envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded"> &
-    Partial<Pick<ClientRequest, "declined" | "isUnconfirmed" | "call" | "later">>,
+    Partial<Pick<ClientRequest, "declined" | "isUnconfirmed" | "isShared" | "call" | "later">>,
 ): ClientRequest {
   return {
     id: envelope.id,
@@ -217,6 +220,7 @@ export function withEnvelope(
     ignoresContext: request.ignoresContext,
     isOrdered: request.isOrdered,
     isUnconfirmed: envelope.isUnconfirmed ?? request.isUnconfirmed,
+    isShared: envelope.isShared ?? request.isShared,
     statedKind: request.statedKind,
     call: envelope.call ?? request.call,
     later: envelope.later ?? request.later,

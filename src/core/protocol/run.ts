@@ -8,13 +8,19 @@
  * The coordinator may end a run after any command, and always does so in a Dynamo bucket. The
  * commands without an outcome have had no effect, so the caller sends them in its next run.
  */
-import type { Outcome } from "./outcomes.ts";
+import { type Failed, failed, type Outcome } from "./outcomes.ts";
 import { payloadBytes } from "./request-size.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "./requests.ts";
 
 /** These two limit the work of a run, which its coordinator does in one turn. */
 export const RUN_COMMANDS_MAX = 256;
 export const RUN_BYTES_MAX: number = 128 * 1024;
+
+/** Ends a shared run whose first command would have to wait. No caller retries a conflict. */
+export const WOULD_WAIT: Failed = failed(
+  "CONFLICT",
+  "a shared run cannot wait for its key; nothing was written, so send its commands separately",
+);
 
 const NO_OUTCOMES: readonly Outcome[] = [];
 
@@ -29,11 +35,20 @@ export function mayFollow(first: ClientRequest, command: ClientRequest): boolean
   return isKeyCommand(command) && (isReadOnly(command.operation) || !isReadOnly(first.operation));
 }
 
-export function runOf(first: ClientRequest, later: readonly ClientRequest[]): ClientRequest {
+/** Whether the outcome is `WOULD_WAIT`. No command has run or failed then, so none is reported. */
+export function wouldWait({ isShared }: ClientRequest, outcome: Outcome): boolean {
+  return isShared && outcome.kind === "failed" && outcome.code === WOULD_WAIT.code;
+}
+
+export function runOf(
+  first: ClientRequest,
+  later: readonly ClientRequest[],
+  isShared = false,
+): ClientRequest {
   const { id, timeoutMs, wallMs, forwarded } = first;
   // Rule L47: The commands share one confirmation, which any of them may need.
   const isUnconfirmed = first.isUnconfirmed && later.every((command) => command.isUnconfirmed);
-  return withEnvelope(first, { id, timeoutMs, wallMs, forwarded, isUnconfirmed, later });
+  return withEnvelope(first, { id, timeoutMs, wallMs, forwarded, isUnconfirmed, isShared, later });
 }
 
 export function commandBytes(command: ClientRequest): number {

@@ -31,7 +31,7 @@ import {
 import { endedTransactionOf, outcomeNameOf } from "../protocol/transaction-progress.ts";
 import { hasTransactionTiming } from "../protocol/request-timing.ts";
 import { type ClientRequest, isPeerStep, isReadOnly } from "../protocol/requests.ts";
-import { laterOutcomesOf } from "../protocol/run.ts";
+import { laterOutcomesOf, wouldWait } from "../protocol/run.ts";
 import type { CoordinatorEnv, HeldKeys, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
@@ -295,7 +295,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.env.onResponded(now, this.span, timer.timing);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
     // At the home of a batch across partitions, only `received` is the whole batch.
-    if (!isPeerStep(request)) this.#report(now, received, outcome);
+    if (!isPeerStep(request) && !wouldWait(request, outcome)) this.#report(now, received, outcome);
     const later = laterOutcomesOf(outcome);
     const count = Math.min(later.length, request.later.length);
     for (let at = 0; at < count; at++) this.#report(now, request.later[at]!, later[at]!);

@@ -45,6 +45,7 @@ import {
   withCallId,
 } from "../protocol/requests.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
+import { wouldWait } from "../protocol/run.ts";
 import type {
   HeldKeys,
   RequestSpan,
@@ -550,7 +551,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     timing = NO_WAITS,
   ): void {
     const { operation, key, traceparent } = request;
-    if (forwarder === undefined || !isPeerStep(request)) {
+    if ((forwarder === undefined || !isPeerStep(request)) && !wouldWait(request, outcome)) {
       this.effects.emit({
         kind: "request-finished",
         operation,

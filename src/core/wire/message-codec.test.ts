@@ -109,6 +109,7 @@ const request = fc
     context: bytes,
     isOrdered: fc.boolean(),
     isUnconfirmed: fc.boolean(),
+    isShared: fc.boolean(),
     statedKind: fc.constantFrom(undefined, "dynamo" as const, "linearizable" as const),
     r: level,
     w: level,
@@ -119,6 +120,7 @@ const request = fc
     ttlMs: integer,
     forwarded: fc.boolean(),
   })
+  .filter(({ operation, isShared }) => !isShared || operation !== "delete")
   .map(clientRequest);
 
 const layout: fc.Arbitrary<Layout> = fc

@@ -9,7 +9,7 @@
  *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
  *     their flags are set
  *
- *     Bit 4 of the operation is set for an unconfirmed get
+ *     Bit 3 of the operation is set for a shared run, and bit 4 for an unconfirmed get
  *
  *     Bits 5 and 6 of the operation hold the stated kind: 0 none · 1 Dynamo · 2 linearizable
  *
@@ -93,7 +93,8 @@ export const IGNORES_CONTEXT = 16;
 export const DECLINED = 32;
 export const HAS_CALL = 64;
 export const ORDERED = 128;
-/** These three are bits beside the code of an operation. */
+/** These four are bits beside the code of an operation. */
+export const SHARED = 8;
 export const UNCONFIRMED = 16;
 export const HAS_LATER = 128;
 export const LATER_IGNORES_CONTEXT = 128;
@@ -136,7 +137,7 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   const kind = STATED_KINDS.indexOf(request.statedKind) << KIND_SHIFT;
   const bits =
     (request.isUnconfirmed ? UNCONFIRMED : 0) | (request.later.length > 0 ? HAS_LATER : 0);
-  writer.u8(OPERATIONS.indexOf(request.operation) | kind | bits);
+  writer.u8(OPERATIONS.indexOf(request.operation) | kind | bits | (request.isShared ? SHARED : 0));
   writer.u8(flagsOf(request));
   writeLevel(writer, request.r);
   writeLevel(writer, request.w);

@@ -27,6 +27,7 @@ import {
   LEVEL_NAMES,
   FORWARDED,
   SESSION,
+  SHARED,
   STATED_KINDS,
   EXPIRES,
   TRACED,
@@ -51,7 +52,7 @@ import type { ForwardRequest } from "../protocol/messages.ts";
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
   const code = reader.u8();
-  const operation = OPERATIONS[code % UNCONFIRMED];
+  const operation = OPERATIONS[code % SHARED];
   const kind = (code & ~HAS_LATER) >> KIND_SHIFT;
   const flags = reader.u8();
   const r = readLevel(reader);
@@ -74,6 +75,8 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   const forwarded = (flags & FORWARDED) !== 0;
   const isPlain = operation === "get" || operation === "put";
+  const isShared = (code & SHARED) !== 0;
+  if (isShared && !isPlain) return undefined;
   const undecodable = isPlain ? undefined : UNDECODABLE_BODIES[operation];
   // A forwarded request must own its bytes, and they are easier to copy before they are decoded.
   const body = undecodable && decodeBody(operation, forwarded ? copyTransient(rest) : rest);
@@ -98,6 +101,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
     isOrdered: (flags & ORDERED) !== 0,
     isUnconfirmed: (code & UNCONFIRMED) !== 0,
+    isShared,
     statedKind: STATED_KINDS[kind],
     call,
     later,

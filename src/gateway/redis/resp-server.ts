@@ -35,7 +35,7 @@ import { SubscriberReports } from "./session/subscriber-reports.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
-import type { RunsInFlight } from "./session/runs.ts";
+import { type RunsInFlight, SharedRuns } from "./session/runs.ts";
 import { ScriptCache } from "./session/script-cache.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
@@ -54,6 +54,7 @@ export class RespServer implements RespServerState {
   readonly channels: PubSub;
   readonly scripts: ScriptCache = new ScriptCache();
   readonly runsInFlight: RunsInFlight = new TransientMap();
+  readonly sharedRuns: SharedRuns;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly cursors: ScanCursors;
@@ -132,6 +133,7 @@ export class RespServer implements RespServerState {
     this.channels = new PubSub(node, this.members, reports, databases, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
+    this.sharedRuns = new SharedRuns(node.socketEnv.tick);
     this.blocked = new BlockedClients(node.host);
     this.pages = new KeyPages(this.members);
     this.cursors = new ScanCursors(this.pages, () => this.members.layout());

@@ -18,6 +18,7 @@ export class Tick {
   /** While this is set, an added task still runs in the current tick. */
   isRunningTasks = false;
   #inputs: (() => void)[] = [];
+  readonly #afterInputs: (() => void)[] = [];
   readonly #tasks: TickTask[] = [];
   #isScheduled = false;
 
@@ -40,15 +41,22 @@ export class Tick {
     this.schedule();
   }
 
+  /** Like `addInput`, but the function follows all inputs, even if one of them has added it. */
+  afterInputs(run: () => void): void {
+    this.#afterInputs.push(run);
+    this.schedule();
+  }
+
   readonly #onEnd = (): void => {
     const inputs = this.#inputs;
     if (inputs.length > 0) this.#inputs = [];
     try {
       for (const run of inputs) run();
+      while (this.#afterInputs.length > 0) this.#afterInputs.shift()!();
     } finally {
       // The tasks that the inputs have added run below, and need no further tick.
       this.#isScheduled = false;
-      if (this.#inputs.length > 0) this.schedule();
+      if (this.#inputs.length + this.#afterInputs.length > 0) this.schedule();
     }
     this.first?.onTickEnd();
     const tasks = this.#tasks;

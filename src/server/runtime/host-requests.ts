@@ -26,6 +26,7 @@ import {
   withEnvelope,
   type OperationKind,
 } from "../../core/protocol/requests.ts";
+import { wouldWait } from "../../core/protocol/run.ts";
 import { endedTransactionOf, wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { KeepAlive } from "../../net/tcp/keep-alive.ts";
@@ -242,7 +243,7 @@ export class HostRequests {
   reply(id: number, outcome: Outcome, timing: RequestTiming): void {
     const open = this.#take(id);
     const timed = open ?? this.#abandoned.get(id);
-    if (timed !== undefined) this.#checkSlow(timed, outcome, timing);
+    if (timed && !wouldWait(timed.request, outcome)) this.#checkSlow(timed, outcome, timing);
     if (open === undefined) this.#abandoned.delete(id);
     else this.#deliver(id, open, outcome);
   }

@@ -23,6 +23,7 @@ export interface SubsystemQueries extends Pick<Subsystems, "background"> {
     readonly mover: Pick<Subsystems["layouts"]["mover"], "shareOf">;
   };
   readonly load: Pick<Subsystems["load"], "report">;
+  readonly loader: Pick<Subsystems["loader"], "isActive">;
   readonly membership: Pick<Subsystems["membership"], "view">;
   readonly logs: Pick<
     Subsystems["logs"],

@@ -16,6 +16,7 @@ import { hasCurrentRows } from "#src/core/commit-log/plain-commands.ts";
 import type { PlanEnv } from "#src/core/plans/env.ts";
 import { Draft } from "#src/core/plans/draft.ts";
 import { rowOfResult } from "#src/core/journal/written-row.ts";
+import { RowLoader } from "#src/core/node/row-loader.ts";
 import { Replica } from "#src/core/replica/replica.ts";
 import { LimitedBucket } from "#src/core/replica/size-limit/limited-bucket.ts";
 import { PreparedKeys } from "#src/core/plans/prepare.ts";
@@ -553,4 +554,64 @@ test("runs: a run ends before a command whose commit cannot be made", (t) => {
     mock.restore();
     assert.deepEqual(results("get b"), ["not-found"]);
   }
+});
+
+const SHARED = { isShared: true };
+
+test("rule L52: a shared run ends at a get of a key with pending changes, and does not wait for them", () => {
+  const { sim, first, third, hold, start, resultsOf, check } = runCluster();
+  // The changes stay pending, but the leader can still confirm its term.
+  const votes = hold({ kind: "log-accept" });
+  const put = start(["set a 1"]);
+  sim.runFor(20);
+  for (const node of [first, third]) {
+    assert.deepEqual(resultsOf(start(["get z", "get a", "get z"], SHARED, node)), ["0"]);
+    assert.deepEqual(resultsOf(start(["get a", "get z"], SHARED, node)), ["CONFLICT"]);
+  }
+  assert.equal(put.result, undefined);
+  votes.release();
+  assert.deepEqual(resultsOf(start(["get a", "get z"], SHARED)), ["1", "0"]);
+  check();
+});
+
+test("rule L52: a shared run has no effect if its first put needs a plan", () => {
+  const { sim, start, results, resultsOf, check } = runCluster();
+  results("set a 1 100");
+  sim.runFor(101);
+  assert.deepEqual(resultsOf(start(["set a 2", "set z 2"], SHARED)), ["CONFLICT"]);
+  assert.deepEqual(results("get a", "get z"), ["not-found", "0"]);
+  assert.deepEqual(resultsOf(start(["set b 3", "set z 3"], SHARED)), ["stored", "stored"]);
+  check();
+});
+
+test("rule L52: a node with a slow disk refuses a shared run, unless it is resent", (t) => {
+  const { third, start, resultsOf, newCall } = runCluster();
+  const [lines, call] = [["set a 1", "set b 1"], newCall()];
+  resultsOf(start(lines, { ...SHARED, call }));
+  t.mock.getter(RowLoader.prototype, "isActive", () => true);
+  assert.deepEqual(resultsOf(start(["get a", "get b"], SHARED, third)), ["CONFLICT"]);
+  assert.deepEqual(resultsOf(start(lines, SHARED)), ["CONFLICT"]);
+  const again = start(lines, { ...SHARED, call: resent(call) });
+  assert.deepEqual(resultsOf(again), ["stored", "stored"]);
+});
+
+test("rule L22: a resent shared run gets its stored reply, and no refusal", () => {
+  const { start, resultsOf, newCall, check } = runCluster();
+  const [lines, call] = [["set a 1", "set b 1"], newCall()];
+  for (const id of [call, resent(call)]) {
+    assert.deepEqual(resultsOf(start(lines, { ...SHARED, call: id })), ["stored", "stored"]);
+  }
+  check();
+});
+
+test("rule L25: the refusal of a resent shared run stops its first request", () => {
+  const { start, results, resultsOf, newCall, check } = runCluster();
+  const [lines, call] = [["set a 1", "set b 1"], newCall()];
+  for (const id of [resent(call), call]) {
+    const open = start(lines, { ...SHARED, call: id });
+    assert.deepEqual(resultsOf(open), ["CONFLICT"]);
+    assert.ok(open.outcome!.kind === "failed" && open.outcome!.isSettled);
+  }
+  assert.deepEqual(results("get a", "get b"), ["not-found", "not-found"]);
+  check();
 });

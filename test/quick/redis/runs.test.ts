@@ -3,15 +3,20 @@ import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { slotOf } from "#src/core/model/ring/slot.ts";
+import { homeKeyOf } from "#src/core/protocol/batch-parts.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
-import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { type ClientRequest, clientRequest, resolvesHold } from "#src/core/protocol/requests.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import { sendRequest } from "#src/gateway/redis/session/send-request.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { waitForPeers } from "../../support/clusters/local-cluster.ts";
 import { freePorts } from "../../support/ports.ts";
 import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
+import { put } from "../../support/scenarios/transaction-cluster.ts";
 
 const [GROUPED, SHARDED, DYNAMO, ONE_BY_ONE] = [0, 1, 2, 3];
 
@@ -75,7 +80,7 @@ test("redis runs: the commands of one key share a request, and so do consecutive
   assert.equal(mock.callCount(), 2);
 });
 
-test("redis runs: connections share their runs only for the same key", async (t) => {
+test("redis runs: commands other than GET and SET share their runs only for the same key", async (t) => {
   const clients = times(20, () => new RawRedisClient(server.port));
   t.after(() => clients.forEach((client) => client[Symbol.dispose]()));
   const { mock } = t.mock.method(server.scope.backend, "submit");
@@ -91,6 +96,78 @@ test("redis runs: connections share their runs only for the same key", async (t)
     assert.ok(mock.callCount() < clients.length, `${line} took ${mock.callCount()} requests`);
   }
   assert.equal(server.runsInFlight.size, 0);
+});
+
+/**
+ * Commits a transaction on two slots of the sharded database, and keeps its finish from one of them.
+ * Returns the key whose slot stays held until `release` is called.
+ */
+async function holdSlot(t: TestContext): Promise<{ name: string; release: () => void }> {
+  const layout = server.layout();
+  const leaderOf = (name: string): unknown =>
+    layout.owners(layout.partitioner.of(keyOf("sharded", name)))[0];
+  const candidates = times(99, (at) => `held${at}`);
+  const names = [candidates[0]!, candidates.find((each) => leaderOf(each) !== leaderOf("held0"))!];
+  const body = { checks: [], items: names.map((name) => put(keyOf("sharded", name), "0")) };
+  const key = homeKeyOf(layout.partitioner, body);
+  const finishes: (() => void)[] = [];
+  const mocks = nodes.map(({ host }) => {
+    const send = host.send.bind(host);
+    return t.mock.method(host, "send", (...args: Parameters<typeof send>) => {
+      const [, message] = args;
+      if (message.kind !== "forward-request" || !resolvesHold(message.request)) send(...args);
+      else finishes.push(() => send(...args));
+    }).mock;
+  });
+  await sendRequest(server.scope, clientRequest({ operation: "batch", key, body }));
+  const release = (): void => {
+    for (const mock of mocks) mock.restore();
+    for (const finish of finishes.splice(0)) finish();
+  };
+  t.after(release);
+  return { name: names.find((name) => keyOf("sharded", name) !== key)!, release };
+}
+
+test("redis runs: a SET waits for a held slot, while the other connections of its tick finish", async (t) => {
+  const clients = times(7, () => new RawRedisClient(server.port));
+  t.after(() => clients.forEach((client) => client[Symbol.dispose]()));
+  await Promise.all(clients.map((client) => client.send(`SELECT ${SHARDED}`)));
+  const { name, release } = await holdSlot(t);
+  const { partitioner } = server.layout();
+  const held = keyOf("sharded", name);
+  const [a, b, c] = times(999, (at) => `free${at}`).filter((each) => {
+    const key = keyOf("sharded", each);
+    return partitioner.of(key) === partitioner.of(held) && slotOf(key) !== slotOf(held);
+  });
+  const events: string[] = [];
+  for (const { host } of nodes) {
+    const { slowMs } = host.log;
+    Object.assign(host.log, { slowMs: 0 });
+    t.after(() => Object.assign(host.log, { slowMs }));
+    t.after(host.onEveryEvent((event) => "outcome" in event && events.push(String(event.outcome))));
+  }
+  const runs: string[] = [];
+  interceptOutcomes(t, ({ isShared, operation, later }, outcome, deliver) => {
+    if (isShared) runs.push(`${1 + later.length} ${operation}s`);
+    deliver(outcome);
+  });
+  // On a busy machine, a time slice could end before all connections of the tick have had a turn.
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  let endedCount = 0;
+  const setHeld = (at: number): Promise<string> =>
+    clients[at]!.send(`SET {${name}}${at} 1`).finally(() => endedCount++);
+  const waiting = [setHeld(0), setHeld(1)];
+  while (runs.length === 0) await sleep(1);
+  waiting.push(setHeld(2));
+  const lines = [`SET ${a} 1`, `GET ${c}`, `SET ${b} 2`, `GET ${c}`];
+  const replies = await Promise.all(lines.map((line, at) => clients[at + 3]!.send(line)));
+  assert.deepEqual([replies, endedCount], [["+OK\r\n", "$-1\r\n", "+OK\r\n", "$-1\r\n"], 0]);
+  assert.deepEqual(runs.toSorted(), ["2 gets", "2 puts", "3 puts"]);
+  release();
+  assert.deepEqual(await Promise.all(waiting), ["+OK\r\n", "+OK\r\n", "+OK\r\n"]);
+  assert.equal(await clients[1]!.send(`GET {${name}}2`), "$1\r\n1\r\n");
+  assert.ok(!events.includes("CONFLICT"), "the end of the shared run was reported as a failure");
 });
 
 /** Passes the outcome of each request, and a function that delivers one, to `intercept`. */

@@ -55,6 +55,7 @@ test("forward: sends the whole request and its remaining time to the preferred c
     ignoresContext: false,
     isOrdered: false,
     isUnconfirmed: false,
+    isShared: false,
     statedKind: undefined,
     declined: 0,
     call: undefined,

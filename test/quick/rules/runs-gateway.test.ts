@@ -302,7 +302,7 @@ test("rule R10: the commands that a run has not reached precede those that have 
 
 test("rule R11: a read with an unknown outcome is repeated unless a write of its connection follows it", async (t) => {
   const { model, client, other } = await start(t);
-  await client.send("SET a 0");
+  await client.send("APPEND a 0");
   await client.send("SET a 1", "GET a");
   await other.send("GET a");
   await client.send("SET a 2", "GET a", "GET b");
@@ -311,7 +311,7 @@ test("rule R11: a read with an unknown outcome is repeated unless a write of its
   await model.answer(settled(UNKNOWN));
   assert.deepEqual(model.openTexts, ["get a, get a, get b"]);
   await model.serveAll();
-  assert.deepEqual(client.replies, ["OK", IN_DOUBT, IN_DOUBT, IN_DOUBT, "2", null]);
+  assert.deepEqual(client.replies, [1, IN_DOUBT, IN_DOUBT, IN_DOUBT, "2", null]);
   assert.deepEqual(other.replies, ["2"]);
 });
 
@@ -471,13 +471,13 @@ test("rule R16: a slow reader gets each reply once, except those that it has tur
 
 test("rule R17: a closed connection drops the commands behind its waiting program too", async (t) => {
   const { model, client, other } = await start(t);
-  await client.send("SET a 1");
+  await client.send("APPEND a 1");
   await client.send("SET a 2", "SETBIT a 3 1", "SET done 4", "SCRIPT 1 a 5");
   await other.send("SCRIPT 1 a 6", "SET b 7");
   client.socket.destroy();
   await model.untilQuiet();
   await model.serveAll();
-  assert.deepEqual(model.texts, ["set a 1", "set a 2", "[script a 6]", "set b 7"]);
+  assert.deepEqual(model.texts, ["append a 1", "set a 2", "[script a 6]", "set b 7"]);
   assert.deepEqual(other.replies, [["26"], "OK"]);
 });
 

@@ -70,7 +70,10 @@ interface Sent extends Drawn {
   readonly layout: Layout | undefined;
 }
 
-function drawCommand(random: Random, argument: string): Drawn {
+/** The `choice` of `drawCommand` for a `GET`, and for a `SET`. */
+const PLAIN_CHOICES = [0, 20];
+
+function drawCommand(random: Random, argument: string, choice = random.integer(100)): Drawn {
   const key = random.pick(KEYS);
   const other = random.pick(KEYS.filter((each) => each !== key));
   const plain = (line: string, ...accesses: Access[]): Drawn => ({ lines: [line], accesses });
@@ -80,7 +83,6 @@ function drawCommand(random: Random, argument: string): Drawn {
     { key, select: at(-2) },
     { key: other, select: at(-1) },
   ];
-  const choice = random.integer(100);
   if (choice < 20) return plain(`GET ${key}`, { key });
   if (choice < 28) return plain(`SET ${key} ${argument}`, write);
   if (choice < 52) return plain(`APPEND ${key} ${argument}`, write);
@@ -195,16 +197,18 @@ function checkPipeline(
   assert.deepEqual(replies, [], "the connection has too many replies");
 }
 
-async function runPipelines(random: Random, faultRate: number, moves: boolean): Promise<void> {
+/** Returns the number of shared runs. */
+async function runPipelines(random: Random, faultRate: number, moves: boolean): Promise<number> {
   const model = new ModelServer(bucketsWith(random.pick(KINDS)));
   const gateway = new VirtualGateway(model, {
     clientInFlightMax: random.pick([4, 1_024, 1_024]),
     clientOutboundBytesMax: random.pick([16, 2 ** 20]),
   });
-  const connections = Array.from({ length: random.between(1, 3) }, () => {
+  const connections = Array.from({ length: random.between(1, 5) }, () => {
     return { client: gateway.connect(), pipeline: [] as Sent[], bucket: "db0" };
   });
-  const total = 80;
+  model.busyKeys.add(keyOf("db0", random.pick(KEYS)));
+  const total = 100;
   let movesLeft = moves ? random.pick([3, 30]) : 0;
   for (let count = 0, steps = 0; ; steps++) {
     assert.ok(steps < STEPS_MAX, "the commands never end");
@@ -214,7 +218,19 @@ async function runPipelines(random: Random, faultRate: number, moves: boolean): 
       for (const each of connections) each.client.socket.setReading(true);
       await model.untilQuiet();
       if (model.isIdle) break;
-    } else if (count < total && random.chance(model.isIdle ? 1 : 0.12)) {
+    } else if (count < total && random.chance(model.isIdle ? 0.7 : 0.02)) {
+      // All connections send only gets or only puts in one tick, so that they share their runs.
+      const choice = random.pick(PLAIN_CHOICES);
+      for (const each of connections) {
+        const layout = movesLeft === 0 ? model.layout() : undefined;
+        for (let left = random.between(1, 2); left > 0; left--) {
+          const drawn = drawCommand(random, String(100 + count++), choice);
+          each.pipeline.push({ ...drawn, bucket: each.bucket, layout });
+          each.client.write(...drawn.lines);
+        }
+      }
+      await nextTurn();
+    } else if (count < total && random.chance(model.isIdle ? 1 : 0.1)) {
       const from = pipeline.length;
       for (let left = random.between(1, 8); left > 0; left--) {
         const selects = !moves && random.chance(0.06);
@@ -240,14 +256,17 @@ async function runPipelines(random: Random, faultRate: number, moves: boolean): 
     checkPipeline(model, client, pipeline, faultRate > 0);
   }
   assert.equal(gateway.state.runsInFlight.size, 0);
+  return model.submitted.filter(({ request }) => request.isShared).length;
 }
 
 async function testPipelines(t: TestContext, faultRate: number, moves: boolean): Promise<void> {
-  await forSeeds(SEEDS, (random) => {
+  let sharedRuns = 0;
+  await forSeeds(SEEDS, async (random) => {
     const slices = random.fork("slices");
     controlSlices(t, () => (slices.chance(0.01) ? 11 : 0));
-    return runPipelines(random.fork(`${faultRate} ${moves}`), faultRate, moves);
+    sharedRuns += await runPipelines(random.fork(`${faultRate} ${moves}`), faultRate, moves);
   });
+  assert.ok(sharedRuns > 0, "no connections have shared a run");
 }
 
 test("random pipelines: without faults, each command acts once, in order, with its reply", (t) =>

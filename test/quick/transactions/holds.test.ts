@@ -55,6 +55,18 @@ test("rule X2: a get and a write of a held scope wait for the finish", () => {
   settle();
 });
 
+test("rule L52: a shared run neither reads nor writes a held scope, and does not wait for it", () => {
+  const { low, high, commit, holdSteps, sendTo, newCall, settle } = transactionCluster();
+  const finishes = holdSteps("apply");
+  assert.equal(commit([put(low.key, "5"), put(high.key, "5")]).result, "result");
+  for (const fields of [{}, { ...putOf("6"), call: newCall() }]) {
+    assert.equal(sendTo(low.key, "", { ...fields, isShared: true }).result, "CONFLICT");
+  }
+  finishes.release();
+  assert.equal(valueOf(sendTo(low.key)), "5");
+  settle();
+});
+
 test("rule X3: a new term inherits a hold through later entries, and applies its intent", () => {
   const cluster = transactionCluster();
   const { sim, low, high, commit, holdsOf, sendTo, resultOf, settle } = cluster;

@@ -8,10 +8,12 @@ import type { TestContext } from "node:test";
 import { KeyQueue } from "#src/client/api/key-queue.ts";
 import { TransientMap } from "#src/core/base/transient-map.ts";
 import { binaryToBytes, bytesToBinary } from "#src/core/base/utf8.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { retryBudget } from "#src/core/retry/retries.ts";
 import { COMMANDS } from "#src/gateway/redis/commands/groups.ts";
 import { RespConnection } from "#src/gateway/redis/resp-connection.ts";
 import { ListenerStats } from "#src/gateway/redis/session/listener-stats.ts";
+import { SharedRuns } from "#src/gateway/redis/session/runs.ts";
 import { ScriptCache } from "#src/gateway/redis/session/script-cache.ts";
 import { RedisSession, type RespServerState } from "#src/gateway/redis/session/session.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
@@ -36,6 +38,9 @@ export function controlSlices(t: TestContext, skipMs: () => number = () => 0): v
 
 export class VirtualGateway {
   readonly state: RespServerState;
+  /** These two stand for what the host knows of its disk. */
+  readonly loader = { isActive: false };
+  readonly rowBytes: Map<string, number> = new Map();
   readonly #model: ModelServer;
   readonly #limits: Limits;
   readonly #socketEnv = { tick: new Tick(), pool: new WriterPool() };
@@ -49,11 +54,11 @@ export class VirtualGateway {
     const host = {
       layout,
       wallMs: () => model.wallMs(),
-      loadedBytesOf: () => 0,
+      loadedBytesOf: ({ key }: ClientRequest) => this.rowBytes.get(key) ?? 0,
       pipelineCapacity: Infinity,
       requestTimeoutMsMax: 60_000,
       node: {},
-      subsystems: { clocks: {} },
+      subsystems: { clocks: {}, loader: this.loader },
     };
     this.state = {
       host,
@@ -62,6 +67,7 @@ export class VirtualGateway {
       keyLocks: new KeyQueue({ ...model.clock, after: () => () => {} }),
       scripts: new ScriptCache(),
       runsInFlight: new TransientMap(),
+      sharedRuns: new SharedRuns(this.#socketEnv.tick),
       blocked: { unblock: () => false },
       databases: model.layout().catalogue.databases,
       commands: COMMANDS,

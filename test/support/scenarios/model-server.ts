@@ -18,8 +18,9 @@ import { bucketOf, type Key, keyOf, userKeyOf } from "#src/core/model/keys/key.t
 import { nodeId } from "#src/core/model/node-id.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
-import type { RequestClient } from "#src/core/protocol/request-client.ts";
+import type { RunClient } from "#src/core/protocol/request-client.ts";
 import { type ClientRequest, isReadOnly } from "#src/core/protocol/requests.ts";
+import { laterOutcomesOf, WOULD_WAIT, wouldWait } from "#src/core/protocol/run.ts";
 import type { CallFailure, CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { CROSS_SLOT } from "#src/gateway/redis/session/program-session.ts";
 import {
@@ -63,7 +64,7 @@ export function settled(failure: CallFailure): CallFailure {
 
 export interface Submitted {
   readonly request: ClientRequest;
-  readonly client: RequestClient | undefined;
+  readonly client: RunClient | undefined;
   /** Its commands, such as `set a 1, get b`. Each program is in brackets. */
   readonly text: string;
   readonly settle: OutcomeCallback;
@@ -85,6 +86,8 @@ export class ModelServer implements RequestBackend {
   readonly open: Submitted[] = [];
   readonly writes: AppliedWrite[] = [];
   readonly clock: ClientClock;
+  /** A shared run ends before a command of these keys, which would have to wait. */
+  readonly busyKeys: Set<Key> = new Set();
   /** It changes whenever the code under test does something that the test can see. */
   activity = 0;
   #layout: Layout;
@@ -97,11 +100,15 @@ export class ModelServer implements RequestBackend {
   /** The requests that were answered with an unknown outcome, and may still run. */
   readonly #delayed: Submitted[] = [];
   readonly #scripts = new Set<string>();
+  /** The sender and the key of each command at which a shared run has ended. */
+  readonly #stoppers = new Set<string>();
+  readonly #nodeCount: number;
   readonly #violations: string[] = [];
 
-  constructor(buckets: Readonly<Record<string, BucketSettings>> = {}) {
+  constructor(buckets: Readonly<Record<string, BucketSettings>> = {}, nodeCount = 2) {
+    this.#nodeCount = nodeCount;
     const random = new Random(1);
-    this.#layout = layoutOf(1, buckets);
+    this.#layout = layoutOf(1, buckets, nodeCount);
     this.clock = {
       now: () => this.#now,
       random: () => random.fraction(),
@@ -131,14 +138,14 @@ export class ModelServer implements RequestBackend {
 
   /** Replaces the settings of all buckets, as the end of a bucket move does. */
   setBuckets(buckets: Readonly<Record<string, BucketSettings>>): void {
-    this.#layout = layoutOf(this.#layout.epoch + 1, buckets);
+    this.#layout = layoutOf(this.#layout.epoch + 1, buckets, this.#nodeCount);
   }
 
   wallMs(): number {
     return 1_000 + this.#now;
   }
 
-  submit(request: ClientRequest, settle: OutcomeCallback, client?: RequestClient): number {
+  submit(request: ClientRequest, settle: OutcomeCallback, client?: RunClient): number {
     const submitted = { request, client, text: textOf(request), settle };
     this.#checkRequest(submitted);
     this.activity++;
@@ -241,6 +248,12 @@ export class ModelServer implements RequestBackend {
   #answer(outcome: CallOutcome, submitted: Submitted): void {
     assert.ok(this.open.includes(submitted), "the request is not open");
     this.open.splice(this.open.indexOf(submitted), 1);
+    const { request } = submitted;
+    if (request.isShared && (outcome.kind !== "failed" || wouldWait(request, outcome))) {
+      const reached = outcome.kind === "failed" ? 0 : 1 + laterOutcomesOf(outcome).length;
+      const stopper = sendersAndKeysOf(submitted)[reached];
+      if (stopper !== undefined) this.#stoppers.add(stopper);
+    }
     submitted.settle(outcome);
   }
 
@@ -270,7 +283,7 @@ export class ModelServer implements RequestBackend {
   }
 
   #checkRequest(submitted: Submitted): void {
-    const { call, key, later, operation } = submitted.request;
+    const { call, key, later, operation, isShared } = submitted.request;
     const report = (rule: string): void => void this.#violations.push(`${rule}: ${submitted.text}`);
     const first = call && this.#calls.get(call.nonce);
     if (call !== undefined && first === undefined) this.#calls.set(call.nonce, submitted);
@@ -280,16 +293,25 @@ export class ModelServer implements RequestBackend {
     for (const command of later) {
       if (bucketOf(command.key) !== bucketOf(key)) report("rule R6");
       if (isReadOnly(operation) && !isReadOnly(command.operation)) report("rule R6");
+      if (isShared && command.operation !== operation) report("rule R19");
+    }
+    if (isShared && operation !== "get" && operation !== "put") report("rule R19");
+    if (isShared && this.#nodeCount === 1) report("rule R21");
+    for (const each of sendersAndKeysOf(submitted)) {
+      if (this.#stoppers.delete(each) && isShared) report("rule R20");
     }
   }
 
   #runAll(request: ClientRequest, count: number): Outcome {
     const { catalogue, partitioner } = this.#layout;
+    const mustWait = ({ key }: ClientRequest): boolean =>
+      request.isShared && this.busyKeys.has(key);
+    if (mustWait(request)) return WOULD_WAIT;
     const first = this.#runCommand(request);
     if (first.kind === "failed" || !catalogue.rulesOf(request.key).isLinearizable) return first;
     const later: Outcome[] = [];
     for (const command of request.later.slice(0, count - 1)) {
-      if (partitioner.of(command.key) !== partitioner.of(request.key)) break;
+      if (partitioner.of(command.key) !== partitioner.of(request.key) || mustWait(command)) break;
       later.push(this.#runCommand(command));
     }
     return { ...first, later };
@@ -362,6 +384,13 @@ export function batchOf({ value }: ClientRequest): ProgramBatch {
   return completed(decodePrograms(value))!;
 }
 
+function sendersAndKeysOf({ request, client }: Submitted): readonly string[] {
+  return [request, ...request.later].map(({ key }, at) => {
+    const sender = at === 0 ? client : client?.senderOfLater?.(at - 1);
+    return `${sender?.address} ${key}`;
+  });
+}
+
 function completed<Result>(task: Task<Result>): Result {
   for (;;) {
     const step = task.next();
@@ -369,7 +398,11 @@ function completed<Result>(task: Task<Result>): Result {
   }
 }
 
-function layoutOf(epoch: number, buckets: Readonly<Record<string, BucketSettings>>): Layout {
+function layoutOf(
+  epoch: number,
+  buckets: Readonly<Record<string, BucketSettings>>,
+  nodeCount: number,
+): Layout {
   const entries = Object.entries(buckets).filter(([, each]) => Object.keys(each).length > 0);
   return new Layout({
     epoch,
@@ -377,7 +410,9 @@ function layoutOf(epoch: number, buckets: Readonly<Record<string, BucketSettings
     strategy: "by-hand",
     replicas: 1,
     partitionCount: 16,
-    nodes: [{ id: NODE, address: "127.0.0.1:7411", weight: 1, zone: "" }],
+    nodes: Array.from({ length: nodeCount }, (_, at) => {
+      return { id: nodeId(`n${at + 1}`), address: `127.0.0.1:${7411 + at}`, weight: 1, zone: "" };
+    }),
     ownerIndexes: new Uint16Array(16),
     catalogue: new Catalogue(entries.toSorted(([one], [other]) => (one < other ? -1 : 1))),
   });

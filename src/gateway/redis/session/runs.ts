@@ -14,6 +14,10 @@
  *
  * A connection normally has its own queue. If its command has a key of the first command of a run
  * in flight, it joins that queue instead, so that the clients of a hot key share their runs.
+ *
+ * The queues that send only gets, or only puts, in one tick put their runs into one request, a
+ * shared run. The leader ends it at a command that would have to wait for its key. Each queue that
+ * it has not finished then sends its next run alone, so only that command's own queue waits.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Call, type CallScope, type SuccessOutcome } from "../../../client/request/call.ts";
@@ -25,6 +29,7 @@ import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { type Key, keyspaceOf } from "../../../core/model/keys/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
+import type { CoreReceipt, Outcome } from "../../../core/protocol/outcomes.ts";
 import type { RequestClient, RunClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import {
@@ -35,11 +40,14 @@ import {
   RUN_COMMANDS_MAX,
   runOf,
 } from "../../../core/protocol/run.ts";
+import { SMALL_ROW_BYTES } from "../../../core/storage/engine.ts";
+import type { Tick } from "../../../net/tcp/tick.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { ProgramBatch, ProgramResult } from "./program.ts";
 import { isProgramFault, programsThatFit, sendPrograms } from "./program-requests.ts";
 import type { Receipts } from "./receipts.ts";
+import { DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 
 const NO_OPTIONS: AnyOptions = {};
 const NO_KEYS: readonly Key[] = [];
@@ -56,10 +64,11 @@ export interface Receiver<Result> {
 /** The part of a session that its runs use. */
 interface RunsSession {
   readonly server: {
-    readonly host: Pick<Host, "layout" | "requestTimeoutMsMax" | "loadedBytesOf">;
+    readonly host: Pick<Host, "layout" | "requestTimeoutMsMax" | "loadedBytesOf" | "subsystems">;
     readonly scope: CallScope;
     readonly stats: ListenerStats;
     readonly runsInFlight: RunsInFlight;
+    readonly sharedRuns: SharedRuns;
   };
   readonly client: RequestClient;
   readonly options: object;
@@ -78,6 +87,8 @@ interface Waiter {
   readonly receiver: Receiver<SuccessOutcome> | Receiver<ProgramResult>;
   /** The name of the Redis command, for the slow log. */
   readonly command: string | undefined;
+  /** Whether it is a get or a put whose value and stored row are small. */
+  readonly mayShare: boolean;
   /** It is 0 for a command that may write. */
   retriesLeft: number;
 }
@@ -96,6 +107,51 @@ interface Member {
   open: number;
   /** Whether one of its programs was dropped. It then stays, so that its later requests fail. */
   isCut: boolean;
+}
+
+/** The runs of one or more queues that form one request. */
+interface JoinedRuns {
+  readonly parts: { readonly queue: RunQueue; readonly run: readonly Waiter[] }[];
+  /** The commands of all parts, in order. */
+  readonly waiters: readonly Waiter[];
+}
+
+/** Joins the runs that the queues of a listener send in one tick. */
+export class SharedRuns {
+  readonly #tick: Tick;
+  /** The requests that can take further runs, by what those runs must have in common. */
+  #open: Map<string, JoinedRuns & { readonly waiters: Waiter[]; bytes: number }> = new Map();
+
+  constructor(tick: Tick) {
+    this.#tick = tick;
+  }
+
+  add(queue: RunQueue, run: readonly Waiter[]): void {
+    const { request, member } = run[0]!;
+    const { token = "" } = member.session.client;
+    // Rule R19: The request has one log, one bucket and one token, and no get waits for a put.
+    const name = `${queue.partition} ${request.operation} ${keyspaceOf(request.key)} ${token}`;
+    let bytes = 0;
+    for (const waiter of run) bytes += commandBytes(waiter.request);
+    // The node gets the requests of a tick right after its inputs, so this adds no delay.
+    if (this.#open.size === 0) this.#tick.afterInputs(this.#sendAll);
+    const open = this.#open.get(name);
+    const hasRoom = open !== undefined && open.waiters.length + run.length <= RUN_COMMANDS_MAX;
+    if (hasRoom && open.bytes + bytes <= RUN_BYTES_MAX) {
+      open.parts.push({ queue, run });
+      open.waiters.push(...run);
+      open.bytes += bytes;
+    } else {
+      this.#open.set(name, { parts: [{ queue, run }], waiters: [...run], bytes });
+      if (open !== undefined) sendCommands(open);
+    }
+  }
+
+  readonly #sendAll = (): void => {
+    const open = this.#open;
+    this.#open = new Map();
+    for (const joined of open.values()) sendCommands(joined);
+  };
 }
 
 /** The queues of one connection. */
@@ -132,8 +188,12 @@ export class Runs {
     const { server, runningCommand: command } = this.#session;
     const retriesLeft = isReadOnly(request.operation) ? READ_RETRIES : 0;
     const member = this.#memberFor(request.key, undefined);
-    this.loadedBytes += server.host.loadedBytesOf(request);
-    member.queue.add({ member, request, program: undefined, receiver, command, retriesLeft });
+    const rowBytes = server.host.loadedBytesOf(request);
+    this.loadedBytes += rowBytes;
+    const isPlain = request.operation === "get" || request.operation === "put";
+    const mayShare = isPlain && Math.max(rowBytes, request.value.length) < SMALL_ROW_BYTES;
+    const program = undefined;
+    member.queue.add({ member, request, program, receiver, command, mayShare, retriesLeft });
   }
 
   /** Adds a program, which the transaction `request` will carry. */
@@ -146,7 +206,8 @@ export class Runs {
     const member = this.#memberFor(request.key, program.keys);
     return new Promise((onResult, reject) => {
       const receiver = { onResult, reject };
-      member.queue.add({ member, request, program, receiver, command, retriesLeft });
+      const mayShare = false;
+      member.queue.add({ member, request, program, receiver, command, mayShare, retriesLeft });
     });
   }
 
@@ -175,26 +236,27 @@ export class Runs {
     let member = members.get(partition);
     // Rule R9: All open commands of the connection in one partition are in one queue.
     if (member === undefined) {
-      const queue = this.#queueFor(keys ?? [key]);
+      const queue = this.#queueFor(keys ?? [key], partition);
       member = { session, queue, open: 0, isCut: false, leave: () => members.delete(partition) };
       members.set(partition, member);
     }
     return member;
   }
 
-  #queueFor(keys: readonly Key[]): RunQueue {
+  #queueFor(keys: readonly Key[], partition: number): RunQueue {
     const session = this.#session;
     for (const key of keys) {
       const queue = session.server.runsInFlight.get(key);
       if (queue?.admits(session) === true) return queue;
     }
-    const queue = new RunQueue(session.server);
+    const queue = new RunQueue(session.server, partition);
     if (this.#due.push(queue) === 1 && !this.isCorked) queueMicrotask(this.flush);
     return queue;
   }
 }
 
 class RunQueue {
+  readonly partition: number;
   readonly #server: RunsSession["server"];
   #waiters: Waiter[] = [];
   /** The next run has at most twice as many commands as the last one has reached. */
@@ -204,8 +266,11 @@ class RunQueue {
   #keys: readonly Key[] = NO_KEYS;
   /** The number of requests in flight. Only a run of a Dynamo bucket has several. */
   #openRequests = 0;
+  /** Set if the last run was shared, and has not reached all commands of this queue. */
+  #goesAlone = false;
 
-  constructor(server: RunsSession["server"]) {
+  constructor(server: RunsSession["server"], partition: number) {
+    this.partition = partition;
     this.#server = server;
   }
 
@@ -248,14 +313,69 @@ class RunQueue {
       this.#announce(first, program.keys);
       void this.#sendPrograms(this.#take(programsThatFit(batches, partitioner)));
     } else if (catalogue.rulesOf(request.key).isLinearizable) {
-      this.#announce(first, [request.key]);
-      this.#sendCommands(this.#take(commandsThatFit(alike)));
+      const run = this.#take(commandsThatFit(alike));
+      const isShared = this.#mayShare(run);
+      // The gets and puts of a hot key share a request without joining one queue.
+      this.#announce(first, isShared ? NO_KEYS : [request.key]);
+      this.#send(run, isShared);
     } else {
       // A Dynamo write is never resent, so each one needs an outcome of its own.
       this.#announce(undefined, NO_KEYS);
-      for (const waiter of this.#take(commandsOfDistinctSlots(alike))) this.#sendCommands([waiter]);
+      for (const waiter of this.#take(commandsOfDistinctSlots(alike))) this.#send([waiter], false);
       this.#lengthMax = RUN_COMMANDS_MAX;
     }
+  }
+
+  #mayShare(run: readonly Waiter[]): boolean {
+    const { host } = this.#server;
+    const { request, member } = run[0]!;
+    // Rule R20: The command that has ended the last run would end this one too, and never run.
+    if (this.#goesAlone) return false;
+    // Rule R19: The request has one set of options, and `GRAMME.OPTIONS` gives each caller its own.
+    if (member.session.options !== DEFAULT_SESSION_OPTIONS) return false;
+    // Rule R21: A shared run would wait for the disk to load the rows of all its commands. On the
+    // only member of a cluster, it would wait until the direct commits of all keys are durable.
+    if (host.subsystems.loader.isActive || host.layout().nodes.length === 1) return false;
+    // Rule R19: Any other command needs a plan, and a large value would delay the small ones.
+    return run.every((each) => each.mayShare && each.request.operation === request.operation);
+  }
+
+  #send(run: readonly Waiter[], mayShare: boolean): void {
+    this.#openRequests++;
+    this.#goesAlone = false;
+    if (mayShare) this.#server.sharedRuns.add(this, run);
+    else sendCommands({ parts: [{ queue: this, run }], waiters: run });
+  }
+
+  /** Ends the first commands of the run, which have these outcomes. */
+  onOutcomes(
+    run: readonly Waiter[],
+    outcomes: readonly Outcome[],
+    receipt: CoreReceipt | undefined,
+    isShared: boolean,
+  ): void {
+    // Rule R5: The commands with an outcome have run, and the others have had no effect.
+    this.#putBack(run, outcomes.length, isShared);
+    for (let at = 0; at < outcomes.length; at++) {
+      const [waiter, outcome] = [run[at]!, outcomes[at]!];
+      if (outcome.kind === "failed") fail(waiter, toGrammeError(outcome, waiter.request));
+      else {
+        waiter.member.session.receipts.add(receipt!, waiter.request);
+        this.#server.stats.onOutcome(outcome, waiter.request);
+        (end(waiter) as Receiver<SuccessOutcome>).onResult(outcome);
+      }
+    }
+    this.#onRequestEnded();
+  }
+
+  onFailed(
+    run: readonly Waiter[],
+    affected: readonly Waiter[],
+    error: unknown,
+    isShared: boolean,
+  ): void {
+    this.#fail(run, affected, error, isShared);
+    this.#onRequestEnded();
   }
 
   #onRequestEnded(): void {
@@ -270,36 +390,6 @@ class RunQueue {
     for (const key of keys) if (!runsInFlight.has(key)) runsInFlight.set(key, this);
     this.#first = first;
     this.#keys = keys;
-  }
-
-  #sendCommands(run: readonly Waiter[]): void {
-    const { scope, stats } = this.#server;
-    const first = run[0]!.request;
-    const later = run.length === 1 ? undefined : run.slice(1).map(({ request }) => request);
-    const resolve = (done: SuccessOutcome): void => {
-      const outcomes = laterOutcomesOf(done);
-      const count = Math.min(run.length, 1 + outcomes.length);
-      // Rule R5: The commands with an outcome have run, and the others have had no effect.
-      this.#putBack(run, count);
-      for (let at = 0; at < count; at++) {
-        const [waiter, outcome] = [run[at]!, at === 0 ? done : outcomes[at - 1]!];
-        if (outcome.kind === "failed") fail(waiter, toGrammeError(outcome, waiter.request));
-        else {
-          waiter.member.session.receipts.add(done.receipt, waiter.request);
-          stats.onOutcome(outcome, waiter.request);
-          (end(waiter) as Receiver<SuccessOutcome>).onResult(outcome);
-        }
-      }
-      this.#onRequestEnded();
-    };
-    const reject = (error: unknown): void => {
-      this.#fail(run, failedBy(error, run), error);
-      this.#onRequestEnded();
-    };
-    const request = later === undefined ? first : runOf(first, later);
-    const handler = { read: sameOutcome, resolve, reject };
-    this.#openRequests++;
-    new Call(scope, request, NO_OPTIONS, handler, clientOf(run)).start();
   }
 
   async #sendPrograms(run: readonly Waiter[]): Promise<void> {
@@ -332,7 +422,12 @@ class RunQueue {
   }
 
   /** Fails the `affected` commands of a run, and returns the others to the queue. */
-  #fail(run: readonly Waiter[], affected: readonly Waiter[], error: unknown): void {
+  #fail(
+    run: readonly Waiter[],
+    affected: readonly Waiter[],
+    error: unknown,
+    isShared = false,
+  ): void {
     const failed = new Set(affected);
     if (GrammeError.is(error, "OUTCOME_UNKNOWN")) {
       const writers = new Set<Member>();
@@ -345,7 +440,11 @@ class RunQueue {
       }
     }
     const ended = affected.filter((waiter) => failed.has(waiter));
-    this.#putBack([...ended, ...run.filter((waiter) => !failed.has(waiter))], ended.length);
+    this.#putBack(
+      [...ended, ...run.filter((waiter) => !failed.has(waiter))],
+      ended.length,
+      isShared,
+    );
     for (const waiter of ended) fail(waiter, error);
   }
 
@@ -357,12 +456,40 @@ class RunQueue {
   }
 
   /** Returns the commands of a run from `count` on to the front of the queue. */
-  #putBack(run: readonly Waiter[], count: number): void {
+  #putBack(run: readonly Waiter[], count: number, isShared = false): void {
     const reached = count < run.length ? 2 * count : 2 * Math.max(count, this.#lengthMax);
-    this.#lengthMax = Math.max(1, Math.min(reached, RUN_COMMANDS_MAX));
+    // The command of another queue may have ended a shared run, so this queue keeps its length.
+    if (isShared && count < run.length) this.#goesAlone = true;
+    else this.#lengthMax = Math.max(1, Math.min(reached, RUN_COMMANDS_MAX));
     // Rule R10: These commands are older than all that have arrived since the run was sent.
     if (count < run.length) this.#waiters.unshift(...run.slice(count));
   }
+}
+
+function sendCommands({ parts, waiters }: JoinedRuns): void {
+  const isShared = parts.length > 1;
+  const resolve = (done: SuccessOutcome | undefined): void => {
+    const outcomes = done === undefined ? [] : [done, ...laterOutcomesOf(done)];
+    let from = 0;
+    for (const { queue, run } of parts) {
+      // Rule R5: The outcomes of a queue follow those of the earlier queues in the request.
+      queue.onOutcomes(run, outcomes.slice(from, (from += run.length)), done?.receipt, isShared);
+    }
+  };
+  const reject = (error: unknown): void => {
+    const failed = new Set(failedBy(error, waiters));
+    for (const { queue, run } of parts) {
+      const affected = run.filter((waiter) => failed.has(waiter));
+      queue.onFailed(run, affected, error, isShared);
+    }
+  };
+  const { request: first, member } = waiters[0]!;
+  const later = waiters.slice(1).map(({ request }) => request);
+  const request = later.length === 0 ? first : runOf(first, later, isShared);
+  // The only conflict of a shared run is `WOULD_WAIT`, which has reached none of its commands.
+  const readConflict = isShared ? () => undefined : undefined;
+  const handler = { read: sameOutcome, readConflict, resolve, reject };
+  new Call(member.session.server.scope, request, NO_OPTIONS, handler, clientOf(waiters)).start();
 }
 
 /** Counts a command as ended, and returns the receiver of its result. */

@@ -24,7 +24,7 @@ import { NO_SUCH_DATABASE } from "./databases.ts";
 import { canIsolate, type IsolatingSession, keysOf, runIsolated } from "./isolation.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { ScriptCache } from "./script-cache.ts";
-import { Runs, type RunsInFlight } from "./runs.ts";
+import { Runs, type RunsInFlight, type SharedRuns } from "./runs.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../../../core/commands/reply.ts";
@@ -78,6 +78,7 @@ export interface RespServerState {
   readonly channels: PubSub;
   readonly scripts: ScriptCache;
   readonly runsInFlight: RunsInFlight;
+  readonly sharedRuns: SharedRuns;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly cursors: ScanCursors;
