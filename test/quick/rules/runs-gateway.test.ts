@@ -340,8 +340,6 @@ test("rule R12: in a Dynamo bucket, only reads and the commands of other slots a
   assert.deepEqual(client.replies, ["OK", null, null, null, "OK", "OK", "OK"]);
 });
 
-// In these two, `b` is not the first key of its run, because a command would then join that run's
-// queue as the client of a hot key does.
 test("rule R13: after a move into a group, a command of several keys does not overtake a write", async (t) => {
   const { model, client } = await start(t, SHARDED);
   await client.send("SET f 0", "SET b 1");

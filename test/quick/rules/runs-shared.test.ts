@@ -166,6 +166,14 @@ test("shared runs: a queue shares its next run, unless the last one was shared a
   assert.deepEqual(open(), ["{get e, get z}"]);
 });
 
+test("shared runs: the scripts behind a shared run are still split if one of them fails", async (t) => {
+  const { model, sendTogether, open, replies } = start(t);
+  await sendTogether("SET a 1, SCRIPT 1 a abort, SCRIPT 1 a 2", "SET b 3");
+  assert.deepEqual(open(), ["{set a 1, set b 3}"]);
+  await model.serveAll();
+  assert.deepEqual(replies()[0], ["OK", "-ABORTED", ["12"]]);
+});
+
 test("rule R7: an unknown outcome fails all writes of a shared run, and none is sent again", async (t) => {
   const { model, sendTogether, open, replies } = start(t);
   await sendTogether("SET a 1", "SET b 2, SET c 3");

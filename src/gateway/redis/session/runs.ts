@@ -83,12 +83,12 @@ interface Waiter {
   readonly member: Member;
   /** For a program, this is its transaction without the value. */
   readonly request: ClientRequest;
-  readonly program: QueuedProgram | undefined;
+  readonly program?: QueuedProgram;
   readonly receiver: Receiver<SuccessOutcome> | Receiver<ProgramResult>;
   /** The name of the Redis command, for the slow log. */
   readonly command: string | undefined;
   /** Whether it is a get or a put whose value and stored row are small. */
-  readonly mayShare: boolean;
+  readonly mayShare?: boolean;
   /** It is 0 for a command that may write. */
   retriesLeft: number;
 }
@@ -131,8 +131,7 @@ export class SharedRuns {
     const { token = "" } = member.session.client;
     // Rule R19: The request has one log, one bucket and one token, and no get waits for a put.
     const name = `${queue.partition} ${request.operation} ${keyspaceOf(request.key)} ${token}`;
-    let bytes = 0;
-    for (const waiter of run) bytes += commandBytes(waiter.request);
+    const bytes = run.reduce((sum, waiter) => sum + commandBytes(waiter.request), 0);
     // The node gets the requests of a tick right after its inputs, so this adds no delay.
     if (this.#open.size === 0) this.#tick.afterInputs(this.#sendAll);
     const open = this.#open.get(name);
@@ -192,8 +191,7 @@ export class Runs {
     this.loadedBytes += rowBytes;
     const isPlain = request.operation === "get" || request.operation === "put";
     const mayShare = isPlain && Math.max(rowBytes, request.value.length) < SMALL_ROW_BYTES;
-    const program = undefined;
-    member.queue.add({ member, request, program, receiver, command, mayShare, retriesLeft });
+    member.queue.add({ member, request, receiver, command, mayShare, retriesLeft });
   }
 
   /** Adds a program, which the transaction `request` will carry. */
@@ -206,8 +204,7 @@ export class Runs {
     const member = this.#memberFor(request.key, program.keys);
     return new Promise((onResult, reject) => {
       const receiver = { onResult, reject };
-      const mayShare = false;
-      member.queue.add({ member, request, program, receiver, command, mayShare, retriesLeft });
+      member.queue.add({ member, request, program, receiver, command, retriesLeft });
     });
   }
 
@@ -257,6 +254,8 @@ export class Runs {
 
 class RunQueue {
   readonly partition: number;
+  /** Whether its run in flight is a part of a shared run. */
+  isShared = false;
   readonly #server: RunsSession["server"];
   #waiters: Waiter[] = [];
   /** The next run has at most twice as many commands as the last one has reached. */
@@ -314,10 +313,10 @@ class RunQueue {
       void this.#sendPrograms(this.#take(programsThatFit(batches, partitioner)));
     } else if (catalogue.rulesOf(request.key).isLinearizable) {
       const run = this.#take(commandsThatFit(alike));
-      const isShared = this.#mayShare(run);
+      const mayShare = this.#mayShare(run);
       // The gets and puts of a hot key share a request without joining one queue.
-      this.#announce(first, isShared ? NO_KEYS : [request.key]);
-      this.#send(run, isShared);
+      this.#announce(first, mayShare ? NO_KEYS : [request.key]);
+      this.#send(run, mayShare);
     } else {
       // A Dynamo write is never resent, so each one needs an outcome of its own.
       this.#announce(undefined, NO_KEYS);
@@ -342,20 +341,14 @@ class RunQueue {
 
   #send(run: readonly Waiter[], mayShare: boolean): void {
     this.#openRequests++;
-    this.#goesAlone = false;
     if (mayShare) this.#server.sharedRuns.add(this, run);
     else sendCommands({ parts: [{ queue: this, run }], waiters: run });
   }
 
   /** Ends the first commands of the run, which have these outcomes. */
-  onOutcomes(
-    run: readonly Waiter[],
-    outcomes: readonly Outcome[],
-    receipt: CoreReceipt | undefined,
-    isShared: boolean,
-  ): void {
+  onOutcomes(run: readonly Waiter[], outcomes: readonly Outcome[], receipt?: CoreReceipt): void {
     // Rule R5: The commands with an outcome have run, and the others have had no effect.
-    this.#putBack(run, outcomes.length, isShared);
+    this.#putBack(run, outcomes.length);
     for (let at = 0; at < outcomes.length; at++) {
       const [waiter, outcome] = [run[at]!, outcomes[at]!];
       if (outcome.kind === "failed") fail(waiter, toGrammeError(outcome, waiter.request));
@@ -368,13 +361,9 @@ class RunQueue {
     this.#onRequestEnded();
   }
 
-  onFailed(
-    run: readonly Waiter[],
-    affected: readonly Waiter[],
-    error: unknown,
-    isShared: boolean,
-  ): void {
-    this.#fail(run, affected, error, isShared);
+  onFailed(run: readonly Waiter[], failed: ReadonlySet<Waiter>, error: unknown): void {
+    const affected = run.filter((waiter) => failed.has(waiter));
+    this.#fail(run, affected, error);
     this.#onRequestEnded();
   }
 
@@ -422,12 +411,7 @@ class RunQueue {
   }
 
   /** Fails the `affected` commands of a run, and returns the others to the queue. */
-  #fail(
-    run: readonly Waiter[],
-    affected: readonly Waiter[],
-    error: unknown,
-    isShared = false,
-  ): void {
+  #fail(run: readonly Waiter[], affected: readonly Waiter[], error: unknown): void {
     const failed = new Set(affected);
     if (GrammeError.is(error, "OUTCOME_UNKNOWN")) {
       const writers = new Set<Member>();
@@ -440,11 +424,7 @@ class RunQueue {
       }
     }
     const ended = affected.filter((waiter) => failed.has(waiter));
-    this.#putBack(
-      [...ended, ...run.filter((waiter) => !failed.has(waiter))],
-      ended.length,
-      isShared,
-    );
+    this.#putBack([...ended, ...run.filter((waiter) => !failed.has(waiter))], ended.length);
     for (const waiter of ended) fail(waiter, error);
   }
 
@@ -456,11 +436,12 @@ class RunQueue {
   }
 
   /** Returns the commands of a run from `count` on to the front of the queue. */
-  #putBack(run: readonly Waiter[], count: number, isShared = false): void {
+  #putBack(run: readonly Waiter[], count: number): void {
     const reached = count < run.length ? 2 * count : 2 * Math.max(count, this.#lengthMax);
+    this.#goesAlone = this.isShared && count < run.length;
+    this.isShared = false;
     // The command of another queue may have ended a shared run, so this queue keeps its length.
-    if (isShared && count < run.length) this.#goesAlone = true;
-    else this.#lengthMax = Math.max(1, Math.min(reached, RUN_COMMANDS_MAX));
+    if (!this.#goesAlone) this.#lengthMax = Math.max(1, Math.min(reached, RUN_COMMANDS_MAX));
     // Rule R10: These commands are older than all that have arrived since the run was sent.
     if (count < run.length) this.#waiters.unshift(...run.slice(count));
   }
@@ -468,20 +449,18 @@ class RunQueue {
 
 function sendCommands({ parts, waiters }: JoinedRuns): void {
   const isShared = parts.length > 1;
+  for (const { queue } of parts) queue.isShared = isShared;
   const resolve = (done: SuccessOutcome | undefined): void => {
     const outcomes = done === undefined ? [] : [done, ...laterOutcomesOf(done)];
     let from = 0;
     for (const { queue, run } of parts) {
       // Rule R5: The outcomes of a queue follow those of the earlier queues in the request.
-      queue.onOutcomes(run, outcomes.slice(from, (from += run.length)), done?.receipt, isShared);
+      queue.onOutcomes(run, outcomes.slice(from, (from += run.length)), done?.receipt);
     }
   };
   const reject = (error: unknown): void => {
     const failed = new Set(failedBy(error, waiters));
-    for (const { queue, run } of parts) {
-      const affected = run.filter((waiter) => failed.has(waiter));
-      queue.onFailed(run, affected, error, isShared);
-    }
+    for (const { queue, run } of parts) queue.onFailed(run, failed, error);
   };
   const { request: first, member } = waiters[0]!;
   const later = waiters.slice(1).map(({ request }) => request);
