@@ -99,7 +99,7 @@ test("redis runs: commands other than GET and SET share their runs only for the 
 });
 
 /**
- * Commits a transaction on two slots of the sharded database, and keeps its finish from one of them.
+ * Commits a transaction on two slots of the sharded database, and delays the finish of one.
  * Returns the key whose slot stays held until `release` is called.
  */
 async function holdSlot(t: TestContext): Promise<{ name: string; release: () => void }> {
