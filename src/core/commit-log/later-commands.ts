@@ -189,7 +189,7 @@ export class LaterCommands {
       ? plainGet(this.#now, env, admitted, get, receipt)
       : undefined;
     if (outcome === undefined) {
-      // Rule L52: The whole run would wait until the pending changes of this key are chosen.
+      // Rule L57: The whole run would wait until the pending changes of this key are chosen.
       if (admitted.request.isShared) return false;
       const row =
         this.#isReady({ keys: [get.key], needsQuorum: true }) && this.#write.keys.row(get.key);

@@ -222,7 +222,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     // Rule L22: If the run has acted already, a refusal would make its commands act again.
     if (!this.isFirstOfCall(now)) return;
     const result = held === undefined && mayRunPlain(this, term) ? runPlain(now, this) : undefined;
-    // Rule L52: A prepare or a plan could wait for the key, and with it all other connections.
+    // Rule L57: A prepare or a plan could wait for the key, and with it all other connections.
     if (result === undefined) this.#refuse(now, WOULD_WAIT);
     else this.#onPlanned(now, result, NO_READS);
   }

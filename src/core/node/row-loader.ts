@@ -186,7 +186,7 @@ export class RowLoader implements KeyLoader {
 
   #holdRequest(now: Instant, input: HeldRequest): boolean {
     const request = requestOf(input);
-    // Rule L52: Each command would wait for the rows of all. Only the log can refuse a resent run.
+    // Rule L57: Each command would wait for the rows of all. Only the log can refuse a resent run.
     if (request.isShared && request.call?.isResent !== true) {
       this.#deps.inputs.reject(input, WOULD_WAIT);
       return true;

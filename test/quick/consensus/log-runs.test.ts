@@ -558,7 +558,7 @@ test("runs: a run ends before a command whose commit cannot be made", (t) => {
 
 const SHARED = { isShared: true };
 
-test("rule L52: a shared run ends at a get of a key with pending changes, and does not wait for them", () => {
+test("rule L57: a shared run ends at a get of a key with pending changes, and does not wait for them", () => {
   const { sim, first, third, hold, start, resultsOf, check } = runCluster();
   // The changes stay pending, but the leader can still confirm its term.
   const votes = hold({ kind: "log-accept" });
@@ -574,7 +574,7 @@ test("rule L52: a shared run ends at a get of a key with pending changes, and do
   check();
 });
 
-test("rule L52: a shared run has no effect if its first put needs a plan", () => {
+test("rule L57: a shared run has no effect if its first put needs a plan", () => {
   const { sim, start, results, resultsOf, check } = runCluster();
   results("set a 1 100");
   sim.runFor(101);
@@ -584,7 +584,7 @@ test("rule L52: a shared run has no effect if its first put needs a plan", () =>
   check();
 });
 
-test("rule L52: a node with a slow disk refuses a shared run, unless it is resent", (t) => {
+test("rule L57: a node with a slow disk refuses a shared run, unless it is resent", (t) => {
   const { third, start, resultsOf, newCall } = runCluster();
   const [lines, call] = [["set a 1", "set b 1"], newCall()];
   resultsOf(start(lines, { ...SHARED, call }));

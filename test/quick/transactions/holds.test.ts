@@ -55,7 +55,7 @@ test("rule X2: a get and a write of a held scope wait for the finish", () => {
   settle();
 });
 
-test("rule L52: a shared run neither reads nor writes a held scope, and does not wait for it", () => {
+test("rule L57: a shared run neither reads nor writes a held scope, and does not wait for it", () => {
   const { low, high, commit, holdSteps, sendTo, newCall, settle } = transactionCluster();
   const finishes = holdSteps("apply");
   assert.equal(commit([put(low.key, "5"), put(high.key, "5")]).result, "result");
