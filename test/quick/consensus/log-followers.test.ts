@@ -550,6 +550,20 @@ test("rule L54: a follower does not merge the entry of another ballot at the lea
   assert.deepEqual([...c.rows], ["x"]);
 });
 
+test("rule L54: the rows of an earlier ballot answer no get under a later one", () => {
+  const cluster = new SteppedLogs();
+  const [a, b, c] = cluster.nodes;
+  a.write("x");
+  assert.ok(compareRoots(cluster, c, a));
+  cluster.hold({ to: "c", kind: "log-accept" });
+  assert.equal(b.write("y"), "chosen");
+  const [barriers, results] = [c.logs.barriersOf(PARTITION), [] as unknown[]];
+  assert.ok(barriers.isReady(cluster.now, b.id));
+  barriers.add((_, result) => results.push(result));
+  cluster.settle();
+  assert.deepEqual(results, [undefined]);
+});
+
 test("rule L55: a follower compares its root again after it has lost a row, and after its recovery", () => {
   const cluster = new SteppedLogs();
   const [a, , c] = cluster.nodes;
