@@ -3,7 +3,6 @@
  * protocol.
  */
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
-import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/node-id.ts";
@@ -19,8 +18,9 @@ import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
 import { adminCallerOf, isAdminCall } from "./call-auth.ts";
 import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
+import type { Handlers } from "./unary-calls.ts";
 
-export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
+export function admin(backend: GatewayBackend): Handlers<typeof Admin> {
   return {
     getHealth: () => {
       const { reasons } = backend.readiness;

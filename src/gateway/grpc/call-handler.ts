@@ -17,16 +17,21 @@ import {
 } from "node:http2";
 import type { Socket } from "node:net";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import type { HostCheck } from "../backend/host-check.ts";
 import { chargeAhead } from "../../net/time-slice.ts";
-import { type Authenticator, UnauthenticatedError } from "../auth/authenticator.ts";
+import { UnauthenticatedError } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor, initialCallValues } from "./call-auth.ts";
 import { errorInterceptor, toConnectError } from "./error-status.ts";
-import type { GrpcLimits } from "./grpc-limits.ts";
 import { registerServices } from "./services.ts";
+import {
+  COMPRESSION,
+  RESPONSE_COPIES,
+  timeoutOf,
+  UnaryCalls,
+  type UnaryDeps,
+} from "./unary-calls.ts";
 import { unknownFieldInterceptor } from "./unknown-fields.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
@@ -35,14 +40,11 @@ import type { GatewayConnection, GatewayConnections } from "../backend/gateway-c
 type Handle = ReturnType<typeof connectNodeAdapter>;
 type WriteCallback = (error?: Error | null) => void;
 
-interface CallDeps {
+interface CallDeps extends UnaryDeps {
   readonly backend: GatewayBackend;
   readonly connections: GatewayConnections;
-  readonly limits: GrpcLimits;
-  readonly authenticator: Authenticator;
   /** HTTP/2 needs no such check, because browsers use it only over TLS. */
   readonly hosts: HostCheck;
-  readonly onBug: (error: unknown) => void;
 }
 
 /** The HTTP/2 flow control window. The default of 64 KiB makes large values slow. */
@@ -68,8 +70,6 @@ const FAILED_CALLS_MAX = 32;
 const CONNECT_CALL_MS = 0.25;
 /** The approximate size of the objects that Connect allocates for a call. */
 const CONNECT_CALL_BYTES = 64 * 1024;
-/** Until a response is sent, Connect keeps its message, the encoding of that, and the frame. */
-const RESPONSE_COPIES = 3;
 /** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
 const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
 const HEALTH_SERVICE = "/grpc.health.v1.Health/";
@@ -94,6 +94,7 @@ interface SessionState {
 export class GrpcCallHandler {
   readonly #deps: CallDeps;
   readonly #handle: Handle;
+  readonly #unary: UnaryCalls;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
   readonly #sessions: Map<ServerHttp2Session, SessionState> = new Map();
@@ -104,8 +105,10 @@ export class GrpcCallHandler {
     const { backend, authenticator, limits, onBug } = deps;
     const { messageBytesMax, callsMax } = limits;
     this.#deps = deps;
+    registerServices((this.#unary = new UnaryCalls(deps)), backend);
     const createHandler = (readMaxBytes: number): Handle =>
       connectNodeAdapter({
+        ...COMPRESSION,
         routes: (router) => registerServices(router, backend),
         interceptors: [
           errorInterceptor(onBug),
@@ -125,7 +128,6 @@ export class GrpcCallHandler {
       const isAnonymous = authenticator.isUnauthenticated(request.headers.authorization);
       chargeAhead(CONNECT_CALL_MS);
       failWriteOnClose(response);
-      dropDistantDeadline(request.headers);
       try {
         (isAnonymous ? anonymousHandler : authenticatedHandler)(request, response);
       } catch {
@@ -204,9 +206,13 @@ export class GrpcCallHandler {
     if (isFailing && ++state.failedCalls === FAILED_CALLS_MAX) stream.session?.close();
     if (isPooled && this.#tryReject(stream, headers, connection)) return;
     if (isPooled && !admitUnauthenticated(stream, state)) return;
+    dropDistantDeadline(headers);
     const start = (): void => {
+      if (!isPooled && this.#unary.tryServe(stream, headers, connection.remote, lease)) return;
       const request = new Http2ServerRequest(stream, headers, {}, []);
       const response = new Http2ServerResponse(stream);
+      // Connect stops reading at an error, and a stream with unread data would never close.
+      stream.once("wantTrailers", () => request.removeAllListeners("readable").resume());
       countBodies(request, response, lease);
       this.#handle(request, response);
     };
@@ -264,6 +270,7 @@ export class GrpcCallHandler {
       if (backend.readiness.leaving.aborted) socket.end();
       else if (!socket.destroyed) this.#idleSockets.add(socket);
     });
+    dropDistantDeadline(request.headers);
     if (!hosts.accepts(request)) response.writeHead(MISDIRECTED).end();
     else connection.whenFirstInLine(response, () => this.#handle(request, response));
   }
@@ -360,11 +367,9 @@ function failWriteOnClose(response: {
   };
 }
 
-/** Connect passes the deadline to a timer, which fires at once if its delay is too long. */
+/** A deadline is passed to a timer, which fires at once if its delay is too long. */
 function dropDistantDeadline(headers: IncomingHttpHeaders): void {
-  const timeout = headers["grpc-timeout"];
-  const { timeoutMs = 0 } = parseTimeout(typeof timeout === "string" ? timeout : null, Infinity);
-  if (timeoutMs > TIMER_MS_MAX) delete headers["grpc-timeout"];
+  if ((timeoutOf(headers).timeoutMs ?? 0) > TIMER_MS_MAX) delete headers["grpc-timeout"];
   if (Number(headers["connect-timeout-ms"]) > TIMER_MS_MAX) delete headers["connect-timeout-ms"];
 }
 

@@ -1,6 +1,5 @@
 /** The `gramme.v1.Catalogue` service, which configures, counts and drops buckets. */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import type { ServiceImpl } from "@connectrpc/connect";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   type BucketSettings,
@@ -23,6 +22,7 @@ import {
 import { prefixFrom } from "./keys.ts";
 import { allowManyListeners, bucketFor, toConsistencyLevel } from "./request-options.ts";
 import { GRPC_LEVELS } from "./levels.ts";
+import type { Handlers } from "./unary-calls.ts";
 
 type SettingsInit = MessageInitShape<typeof BucketSettingsSchema>;
 
@@ -31,7 +31,7 @@ const CONFLICTS = { newest: ConflictRule.NEWEST, siblings: ConflictRule.SIBLINGS
 const QUORUMS = { strict: QuorumKind.STRICT, sloppy: QuorumKind.SLOPPY };
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
-export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
+export function catalogue(backend: GatewayBackend): Handlers<typeof Catalogue> {
   const messageOf = (name: string, settings: BucketSettings): SettingsInit => {
     return toMessage({ kind: backend.node.layout().catalogue.kindOf(name), ...settings });
   };

@@ -1,5 +1,4 @@
 /** The services for counters and collections. Each call maps to one client library call. */
-import type { ServiceImpl } from "@connectrpc/connect";
 import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
@@ -16,6 +15,7 @@ import type {
   Sets,
   SortedSets,
 } from "./generated/gramme/v1/collections_pb.ts";
+import type { Handlers } from "./unary-calls.ts";
 
 interface LocatedRequest {
   readonly location?: Location | undefined;
@@ -39,7 +39,7 @@ function resolveLocation(
   };
 }
 
-export function counters(backend: GatewayBackend): ServiceImpl<typeof Counters> {
+export function counters(backend: GatewayBackend): Handlers<typeof Counters> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
@@ -63,7 +63,7 @@ export function counters(backend: GatewayBackend): ServiceImpl<typeof Counters> 
   };
 }
 
-export function sets(backend: GatewayBackend): ServiceImpl<typeof Sets> {
+export function sets(backend: GatewayBackend): Handlers<typeof Sets> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
@@ -93,7 +93,7 @@ export function sets(backend: GatewayBackend): ServiceImpl<typeof Sets> {
   };
 }
 
-export function maps(backend: GatewayBackend): ServiceImpl<typeof Maps> {
+export function maps(backend: GatewayBackend): Handlers<typeof Maps> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
@@ -129,7 +129,7 @@ export function maps(backend: GatewayBackend): ServiceImpl<typeof Maps> {
   };
 }
 
-export function sortedSets(backend: GatewayBackend): ServiceImpl<typeof SortedSets> {
+export function sortedSets(backend: GatewayBackend): Handlers<typeof SortedSets> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
@@ -167,7 +167,7 @@ export function sortedSets(backend: GatewayBackend): ServiceImpl<typeof SortedSe
   };
 }
 
-export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
+export function lists(backend: GatewayBackend): Handlers<typeof Lists> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
@@ -201,7 +201,7 @@ export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
   };
 }
 
-export function collections(backend: GatewayBackend): ServiceImpl<typeof Collections> {
+export function collections(backend: GatewayBackend): Handlers<typeof Collections> {
   return {
     read: async (request, scope) => {
       const { bucket, key } = resolveLocation(backend, request, scope);

@@ -1,5 +1,4 @@
 /** The `gramme.v1.Indexes` service, which queries secondary indexes. */
-import type { ServiceImpl } from "@connectrpc/connect";
 import type { IndexRangeOptions, IndexValue } from "../../client/api/indexes/index-contract.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import type {
@@ -9,8 +8,9 @@ import type {
 } from "./generated/gramme/v1/indexes_pb.ts";
 import { pagesOf } from "./kv-service.ts";
 import { allowManyListeners, bucketFor, toCallOptions } from "./request-options.ts";
+import type { Handlers } from "./unary-calls.ts";
 
-export function indexes(backend: GatewayBackend): ServiceImpl<typeof Indexes> {
+export function indexes(backend: GatewayBackend): Handlers<typeof Indexes> {
   return {
     getIndexStatus: async (request, call) => {
       const status = await bucketFor(backend, request, call).index(request.index).status();

@@ -1,6 +1,5 @@
 /** The `gramme.v1.KV` service. Each call maps to a `Bucket` method of the client library. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { ServiceImpl } from "@connectrpc/connect";
 import type {
   AtomicBatchCheck,
   AtomicBatchItem,
@@ -41,6 +40,7 @@ import type {
   WatchRequest,
 } from "./generated/gramme/v1/kv_pb.ts";
 import { keyFields, type ProtoKey, keyFrom, prefixFrom, tupleFrom } from "./keys.ts";
+import type { Handlers } from "./unary-calls.ts";
 
 interface ScanEntry extends ProtoKey {
   readonly value?: Uint8Array;
@@ -59,7 +59,7 @@ export class KvService {
     this.#backend = backend;
   }
 
-  readonly get: ServiceImpl<typeof KV>["get"] = async (
+  readonly get: Handlers<typeof KV>["get"] = async (
     { bucket, key, tuple, allSiblings, options },
     scope,
   ) => {
@@ -81,7 +81,7 @@ export class KvService {
     };
   };
 
-  readonly put: ServiceImpl<typeof KV>["put"] = async (
+  readonly put: Handlers<typeof KV>["put"] = async (
     { bucket, key, tuple, value, context: seen, ifAbsent, ifVersion, ttlMs, options },
     scope,
   ) => {
@@ -101,7 +101,7 @@ export class KvService {
     return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken), version };
   };
 
-  readonly delete: ServiceImpl<typeof KV>["delete"] = async (
+  readonly delete: Handlers<typeof KV>["delete"] = async (
     { bucket, key, tuple, context, ifVersion, options },
     scope,
   ) => {
@@ -114,7 +114,7 @@ export class KvService {
     return { existed: await from.delete(keyFrom(key, tuple), callOptions) };
   };
 
-  readonly batch: ServiceImpl<typeof KV>["batch"] = async (
+  readonly batch: Handlers<typeof KV>["batch"] = async (
     { bucket, items, ttlMs, options },
     scope,
   ) => {
@@ -128,7 +128,7 @@ export class KvService {
     };
   };
 
-  readonly atomicBatch: ServiceImpl<typeof KV>["atomicBatch"] = async (
+  readonly atomicBatch: Handlers<typeof KV>["atomicBatch"] = async (
     { bucket, checks, items, ttlMs, options },
     scope,
   ) => {
@@ -171,13 +171,13 @@ export class KvService {
     yield* feedMessages(bucketFor(this.#backend, request, scope).changes(options));
   }
 
-  readonly commitCursor: ServiceImpl<typeof KV>["commitCursor"] = async (request, scope) => {
+  readonly commitCursor: Handlers<typeof KV>["commitCursor"] = async (request, scope) => {
     const { consumer, lease, cursor } = request;
     await bucketFor(this.#backend, request, scope).commitCursor(consumer, lease, cursor);
     return {};
   };
 
-  readonly removeConsumer: ServiceImpl<typeof KV>["removeConsumer"] = async (request, scope) => {
+  readonly removeConsumer: Handlers<typeof KV>["removeConsumer"] = async (request, scope) => {
     const from = bucketFor(this.#backend, request, scope);
     return { existed: await from.removeConsumer(request.consumer) };
   };

@@ -3,7 +3,6 @@
  * Records are imported and exported through the bulk data service that backups use.
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { ServiceImpl } from "@connectrpc/connect";
 import { DEFAULT_BUCKET, isReserved } from "../../core/model/buckets/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
@@ -25,10 +24,11 @@ import {
 import { isValidKey } from "../../core/model/keys/tuple.ts";
 import type { AdminCaller } from "../backend/admin-operations.ts";
 import { adminCallerOf } from "./call-auth.ts";
+import type { Handlers } from "./unary-calls.ts";
 
 type RowDetails = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
 
-export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
+export function replica(backend: GatewayBackend): Handlers<typeof Replica> {
   return {
     get: async ({ bucket, key: userKey }) => {
       const { host } = backend.node;

@@ -1,7 +1,7 @@
 /** Registers all gRPC services, and implements the small Health service. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DescService, MessageInitShape } from "@bufbuild/protobuf";
-import { type ServiceImpl, Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { admin } from "./admin-service.ts";
 import { collections, counters, lists, maps, sets, sortedSets } from "./collection-services.ts";
@@ -30,6 +30,7 @@ import { catalogue } from "./catalogue-service.ts";
 import { Catalogue } from "./generated/gramme/v1/catalogue_pb.ts";
 import { Reflection } from "./reflection-service.ts";
 import { replica } from "./replica-service.ts";
+import type { Handlers, Routes } from "./unary-calls.ts";
 
 const COLLECTIONS = [Counters, Sets, Maps, SortedSets, Lists, Collections];
 export const SERVICES: readonly DescService[] = [
@@ -43,7 +44,7 @@ export const SERVICES: readonly DescService[] = [
   ServerReflection,
 ];
 
-export function registerServices(router: ConnectRouter, backend: GatewayBackend): void {
+export function registerServices(router: Routes, backend: GatewayBackend): void {
   const names = new Set(SERVICES.map(({ typeName }) => typeName));
   const reflection = new Reflection(
     [...SERVICES, v1alpha.ServerReflection].map(({ file }) => file),
@@ -77,7 +78,7 @@ type HealthResponse = MessageInitShape<typeof HealthCheckResponseSchema>;
  * The standard health service for load balancers and orchestrators. All services in `names` share
  * one status, because a node can serve either all of them or none.
  */
-function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImpl<typeof Health> {
+function health(backend: GatewayBackend, names: ReadonlySet<string>): Handlers<typeof Health> {
   const isKnown = (service: string): boolean => service === "" || names.has(service);
   const { readiness } = backend;
   const currentStatus = (): Status =>

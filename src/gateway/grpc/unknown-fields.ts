@@ -6,9 +6,7 @@ import { isMessage, type Message } from "@bufbuild/protobuf";
 import type { Interceptor } from "@connectrpc/connect";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 
-/** The standard services, such as Health, stay open to the newer clients of other projects. */
 export const unknownFieldInterceptor: Interceptor = (next) => (request) => {
-  if (!request.service.typeName.startsWith("gramme.")) return next(request);
   if (request.stream) return next({ ...request, message: checkEach(request.message) });
   assertKnownFields(request.message);
   return next(request);
@@ -24,7 +22,9 @@ async function* checkEach<Each extends Message>(
 }
 
 /** Checks a request, and the messages directly in it, such as its options. */
-function assertKnownFields(request: Message): void {
+export function assertKnownFields(request: Message): void {
+  // The standard services, such as Health, stay open to the newer clients of other projects.
+  if (!request.$typeName.startsWith("gramme.")) return;
   for (const part of [request, ...(Object.values(request) as unknown[])]) {
     if (!isMessage(part) || part.$unknown === undefined) continue;
     const problem = `${part.$typeName} has no field with the number ${part.$unknown[0]!.no}`;

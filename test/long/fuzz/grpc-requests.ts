@@ -11,7 +11,8 @@ import type { FuzzedPort } from "./fuzzed-cluster.ts";
 interface Call {
   readonly path: string;
   readonly isStream: boolean;
-  readonly message: Uint8Array;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: Uint8Array;
 }
 
 const METHODS = SERVICES.flatMap(({ methods }) => methods);
@@ -19,6 +20,9 @@ const DATA_METHODS = METHODS.filter(({ parent }) => parent !== Admin && parent !
 /** A stream may send nothing until a key changes, so the client cancels it after this time. */
 const STREAM_MS = 10;
 const DEPTH_MAX = 6;
+/** A unary call is served directly, unless `grpc-encoding` or an invalid header selects Connect. */
+const HEADERS = [{}, {}, { "grpc-accept-encoding": "gzip" }, { "grpc-encoding": "gzip" }];
+const TIMEOUTS = ["0n", "1n", "1m", "60S", "99999999H", "999999999S", "-1m", ""];
 
 /** Writes the wire format directly, because the generated encoder rejects values out of range. */
 function messageFor(values: FieldValues, { fields }: DescMessage, depth = 0): Uint8Array {
@@ -70,26 +74,29 @@ export const GRPC_PORT: FuzzedPort<Call> = {
     const { parent, name, input, methodKind } = values.pick(
       values.isAdmin ? METHODS : DATA_METHODS,
     );
-    const message = messageFor(values, input);
+    const intact = messageFor(values, input);
+    const message = values.isWrong() ? values.corrupt(intact) : intact;
+    const body = Buffer.concat([Buffer.alloc(5), message]);
+    body.writeUInt32BE(message.length, 1);
+    const deadline = values.isWrong() && { "grpc-timeout": values.pick(TIMEOUTS) };
     return {
       path: `/${parent.typeName}/${name}`,
       isStream: methodKind !== "unary",
-      message: values.isWrong() ? values.corrupt(message) : message,
+      headers: { ...values.pick(HEADERS), ...deadline },
+      body: values.isWrong() && values.oneIn(4) ? values.corrupt(body) : body,
     };
   },
-  describe: ({ path, message }) => ({ path, message: Buffer.from(message).toString("hex") }),
+  describe: (call) => ({ ...call, body: Buffer.from(call.body).toString("hex") }),
   async send(calls, { grpc }) {
     const session = connect(`http://${grpc.address}`).on("error", () => {});
     let succeeded = 0;
-    const send = async ({ path, isStream, message }: Call): Promise<void> => {
-      const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc" };
-      const stream = session.request(headers).on("error", () => {});
-      const prefix = Buffer.alloc(5);
-      prefix.writeUInt32BE(message.length, 1);
+    const send = async ({ path, isStream, headers, body }: Call): Promise<void> => {
+      const usual = { ":method": "POST", ":path": path, "content-type": "application/grpc" };
+      const stream = session.request({ ...usual, ...headers }).on("error", () => {});
       stream.on("trailers", (trailers: Record<string, string>) => {
         if (trailers["grpc-status"] === "0") succeeded++;
       });
-      stream.resume().end(Buffer.concat([prefix, message]), () => {
+      stream.resume().end(body, () => {
         if (isStream) setTimeout(() => stream.destroy(), STREAM_MS);
       });
       await new Promise((resolve) => stream.once("close", resolve));
