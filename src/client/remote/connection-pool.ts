@@ -120,19 +120,9 @@ export class ConnectionPool {
     return remote;
   }
 
-  /**
-   * The gets of a group take turns among its replicas, because one leader would bound their rate. A
-   * get that returns a version goes to the leader, which also has the writes that are in flight.
-   */
   #ownersFor(request: ClientRequest): readonly NodeId[] {
-    const { layout } = this.#cache;
     const owners = this.#cache.ownersOf(request.key, this.#region);
-    if (layout === undefined || !request.ignoresContext) return owners;
-    const { catalogue, partitioner } = layout;
-    if (!suitsFollower(catalogue, request) || !catalogue.rulesOf(request.key).isLinearizable) {
-      return owners;
-    }
-    if (partitioner.groupPartitionOf(request.key) === undefined) return owners;
+    if (owners.length < 2 || !isSpread(this.#cache.layout!, request)) return owners;
     const first = this.#groupGets++ % owners.length;
     return [...owners.slice(first), ...owners.slice(0, first)];
   }
@@ -414,7 +404,19 @@ function mostResponsive(connections: readonly (Connection | undefined)[]): Conne
 }
 
 /** A client does not know the default R of the nodes, and assumes that it is above one. */
+/**
+ * The gets of a group take turns among its replicas, because one leader would bound their rate. A
+ * get that returns a version goes to the leader, which also has the writes that are in flight.
+ */
+function isSpread(layout: Layout, request: ClientRequest): boolean {
+  const { key, ignoresContext } = request;
+  if (!ignoresContext || !suitsFollower(layout, request)) return false;
+  const { catalogue, partitioner } = layout;
+  return catalogue.rulesOf(key).isLinearizable && partitioner.groupPartitionOf(key) !== undefined;
+}
+
 function runsOnCoordinator(layout: Layout, request: ClientRequest): boolean {
+  if (isSpread(layout, request)) return false;
   const { catalogue } = layout;
   const r = request.r === "default" ? catalogue.of(request.key)?.r : request.r;
   const readNeeded = r === 1 || r === "one" || r === "local-one" ? 1 : 2;

@@ -8,7 +8,8 @@
  * The coordinator may end a run after any command, and always does so in a Dynamo bucket. The
  * commands without an outcome have had no effect, so the caller sends them in its next run.
  */
-import { type Catalogue, hasSizeLimit } from "../model/buckets/catalogue.ts";
+import { hasSizeLimit } from "../model/buckets/catalogue.ts";
+import type { Layout } from "../model/ring/layout.ts";
 import { type Failed, failed, type Outcome } from "./outcomes.ts";
 import { payloadBytes } from "./request-size.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "./requests.ts";
@@ -37,9 +38,11 @@ export function mayFollow(first: ClientRequest, command: ClientRequest): boolean
 }
 
 /** Whether a follower may try to answer the request, if its bucket is linearizable. */
-export function suitsFollower(catalogue: Catalogue, request: ClientRequest): boolean {
+export function suitsFollower({ catalogue, regions }: Layout, request: ClientRequest): boolean {
   // The leader answers an unconfirmed get without a round trip, and with its pending changes.
   if (!isGet(request) || request.isUnconfirmed || !request.later.every(isGet)) return false;
+  // Across regions, the wait for the barrier in flight would take longer than a forwarded get.
+  if (regions.length > 1) return false;
   // The leader evicts the keys whose use it has not seen.
   return !hasSizeLimit(catalogue.of(request.key) ?? {});
 }

@@ -139,7 +139,7 @@ export class RequestRouter {
   #followerRead(now: Instant, admitted: AdmittedRequest, leader: NodeId): FollowerRead | undefined {
     const env = this.#env;
     const { needsLeader, request, rowId } = admitted;
-    if (needsLeader || !suitsFollower(env.layout().catalogue, request)) return undefined;
+    if (needsLeader || !suitsFollower(env.layout(), request)) return undefined;
     const barriers = env.logs.barriersOf(rowId.partition);
     if (!barriers.isReady(now, leader)) return undefined;
     return new FollowerRead(env, admitted, barriers, admitLaterCommands(env, admitted));

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect, type GrammeError, open, type Store, text } from "#src/index.ts";
+import { FollowerRead } from "#src/core/commit-log/followers/follower-read.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
 import { heldBytes } from "#src/core/protocol/request-memory.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
@@ -16,6 +17,7 @@ import { generateToken, hashToken, type Token } from "#src/net/auth/token.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 
 const NAMES = Array.from({ length: 40 }, (_, index) => `k${index}`);
@@ -135,4 +137,24 @@ test("runs: a client with a small frame limit sends none", async (t) => {
     ...["{t}a", "{t}b"].map((name) => bucket.put(name, "v")),
     ...names.map((name) => bucket.get(name)),
   ]);
+});
+
+test("runs: each follower of a group answers gets, and returns the last write", async (t) => {
+  const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  await using db = await connect(cluster.addresses);
+  const bucket = db.group("g").bucket<number>("b");
+  const { mock } = t.mock.method(FollowerRead.prototype, "start");
+  const followers = (): number =>
+    new Set(mock.calls.map((call) => (call.this as FollowerRead).env.self)).size;
+  await eventually("both followers have answered", async () =>
+    assert.equal((await bucket.get("k"), followers()), 2),
+  );
+  for (let count = 0; count < 30; count++) {
+    await bucket.put("k", count);
+    assert.equal(await bucket.get("k"), count);
+  }
+  mock.resetCalls();
+  for (let get = 0; get < 3; get++) await bucket.getVersioned("k");
+  assert.equal(followers(), 0);
 });

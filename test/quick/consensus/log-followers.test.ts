@@ -120,24 +120,14 @@ test("the leader runs the gets of a bucket with a size limit, because it evicts 
   assert.deepEqual(read(), [["1"], first]);
 });
 
-test("a get goes to the leader if its barrier is late, and the next barrier has more time", () => {
+test("a get goes to the leader if its barrier is late, and so does the next one", () => {
   const { sim, first, third, startGet, hold, read, check } = withFollower();
-  const late = hold({ to: third, kind: "log-confirmed" });
+  hold({ to: third, kind: "log-confirmed" });
   const open = startGet(third);
   sim.runFor(25);
   assert.equal(open.entry?.status, undefined);
   sim.runFor(25);
   assert.deepEqual([open.entry?.reply?.values, read()], [["1"], [["1"], first]]);
-  late.deliver();
-  sim.runFor(100);
-  read();
-  sim.runFor(200);
-  late.deliver();
-  const slow = startGet(third);
-  sim.runFor(300);
-  assert.equal(slow.entry?.status, undefined);
-  late.deliver();
-  assert.deepEqual(slow.entry?.reply?.values, ["1"]);
   check();
 });
 
@@ -479,22 +469,36 @@ test("rule L56: a follower answers no get of a held scope, and those of other sc
 });
 
 test("rule L55: a root shows nothing once the follower has skipped to a later entry", () => {
-  const { sim, first, third, put, start, hold, read, check } = withFollower();
-  hold(...REPAIRS);
-  const lost = hold({ to: third, kind: "log-confirmed" });
-  read();
-  lost.stop();
-  sim.runFor(IDLE_MS);
-  const late = hold({ to: third, kind: "log-confirmed" });
-  start(third, getOf(KEY));
-  const missed = hold({ to: third, kind: "log-accept" });
-  assert.equal(put(first, "2"), "ok");
-  sim.runFor(200);
+  const cluster = new SteppedLogs();
+  const [a, , c] = cluster.nodes;
+  const isReady = (): boolean => c.logs.barriersOf(PARTITION).isReady(cluster.now, a.id);
+  const writeNothing = (): void => {
+    const empty = { changes: [], rows: [], reply: undefined, onlyDeletes: true, needsEntry: true };
+    const callbacks = { onSend: () => true, done: () => {} };
+    const proposal = { ...empty, ...callbacks, isDependent: false, deadlineAt: Infinity };
+    a.logs.termOf(PARTITION)!.propose(cluster.now, proposal);
+    cluster.settle();
+  };
+  a.write("x");
+  cluster.runFor(IDLE_MS);
+  const late = cluster.hold({ to: "c", kind: "log-confirmed" });
+  assert.ok(!compareRoots(cluster, c, a));
+  const missed = cluster.hold({ to: "c", kind: "log-accept" });
+  a.write("y");
+  writeNothing();
   missed.stop();
-  sim.runFor(500);
+  writeNothing();
   late.release();
-  assert.deepEqual(read(), [["2"], first]);
-  check();
+  assert.deepEqual([[...c.rows], isReady()], [["x"], false]);
+});
+
+test("the leader runs the gets of a cluster with several regions", () => {
+  const regions = ["eu", "eu", "us", "us"];
+  const { sim, first, second, put, get, hold } = logCluster({ nodes: 4, replicas: 2, regions });
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(IDLE_MS);
+  const barriers = hold({ from: second, kind: "log-confirm" });
+  assert.deepEqual([get(second), barriers.messages], [["1"], []]);
 });
 
 /** Makes the node compare its root with that of the leader, and returns whether they are equal. */

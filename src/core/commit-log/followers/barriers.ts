@@ -29,10 +29,10 @@ import type { LogEnv } from "../env.ts";
 import type { LogConfirmed, LogEntry, LogPosition, PartitionRoot } from "../messages.ts";
 import { Voters } from "../voters.ts";
 
-/** Gets wait this long for a barrier, plus twice the time of the last, and are then forwarded. */
-const WAIT_MS = 50;
-/** The time limit of a barrier that only compares the roots, and the pause after a failure. */
-const COMPARISON_MS = { max: 1_000, pause: 100 };
+/** A later barrier fails, because only a forwarded get finds out whether the leader is silent. */
+const BARRIER_MS_MAX = 50;
+/** After a failed barrier, the next comparison of the roots waits this long. */
+const PAUSE_MS = 100;
 
 /** What the gets of a barrier need besides the rows. */
 export interface BarrierResult {
@@ -51,7 +51,6 @@ interface Barrier {
   readonly ballot: Ballot;
   readonly voters: Voters;
   readonly leader: NodeId;
-  readonly sentAt: Instant;
   /** Whether the rows were exact when it was sent. Otherwise it only compares the roots. */
   readonly servesGets: boolean;
   readonly waiters: readonly BarrierWaiter[];
@@ -70,7 +69,6 @@ export class Barriers implements DeadlineTarget {
   #leader: NodeId;
   #isDeferred = false;
   #round: number;
-  #roundMs = 0;
   #comparesAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(env: LogEnv, partition: number) {
@@ -105,11 +103,10 @@ export class Barriers implements DeadlineTarget {
       // Rule L54: The rows would lack an entry that a client may have seen.
       if (!position || !this.#reach(barrier.ballot, position)) return this.#end(now, undefined);
       barrier.position = position;
-      if (!barrier.servesGets) return this.#compare(now, barrier, position, root);
+      if (!barrier.servesGets) return this.#compare(now, position, root);
     }
     // Rule L52: The leader alone may not know that another node has taken the ballot.
     if (barrier.position !== undefined && barrier.voters.isQuorum(barrier.confirmed)) {
-      this.#roundMs = now - barrier.sentAt;
       this.#end(now, this.#resultOf(barrier, barrier.position));
     }
   }
@@ -146,7 +143,6 @@ export class Barriers implements DeadlineTarget {
       ballot,
       voters,
       leader,
-      sentAt: now,
       servesGets: isExact,
       waiters,
       confirmed,
@@ -161,10 +157,7 @@ export class Barriers implements DeadlineTarget {
     for (const node of needsOthers ? voters.nodes : [leader]) {
       if (node !== self) this.#env.send(node, request);
     }
-    deadlines.set(
-      this.#deadline,
-      now + (isExact ? WAIT_MS + 2 * this.#roundMs : COMPARISON_MS.max),
-    );
+    deadlines.set(this.#deadline, now + BARRIER_MS_MAX);
   }
 
   /** Returns whether the rows have the leader's last chosen entry. That may take a merge. */
@@ -179,9 +172,8 @@ export class Barriers implements DeadlineTarget {
     return !isLarge && acceptor.onChosen(this.#partition, undefined) === "merged";
   }
 
-  #compare(now: Instant, { sentAt }: Barrier, position: LogPosition, root: PartitionRoot): void {
+  #compare(now: Instant, position: LogPosition, root: PartitionRoot): void {
     const merged = this.#lastMerged;
-    this.#roundMs = now - sentAt;
     this.#end(now, undefined);
     // Rule L55: This node may have missed any number of entries, whatever its log shows.
     this.#env.store.log(this.#partition).isExact =
@@ -216,7 +208,7 @@ export class Barriers implements DeadlineTarget {
     this.#env.deadlines.cancel(this.#deadline);
     if (result === undefined) {
       this.#env.store.log(this.#partition).isExact = false;
-      this.#comparesAt = now + COMPARISON_MS.pause;
+      this.#comparesAt = now + PAUSE_MS;
     }
     const ended = result === undefined ? [...waiters, ...this.#waiters.splice(0)] : waiters;
     for (const waiter of ended) waiter(now, result);
