@@ -15,7 +15,7 @@
  *
  * Three shortcuts save CPU time. Each leaves anything unusual to the steps above.
  *
- *     runPlain        replaces steps 2 and 3 of a get or a put (`plain-commands.ts`)
+ *     runPlain        replaces steps 2 and 3 of gets, puts and batches of puts (`plain-commands.ts`)
  *     tryDirectPut    replaces all steps of a put on the only member (`plain-commands.ts`)
  *     LaterCommands   adds the other commands of a run to step 3 (`later-commands.ts`)
  */
@@ -50,7 +50,7 @@ import { checkCallTime, decodeReply, encodeReply, staleCall, unknownCall } from 
 import { mayBeDirect } from "./direct-commits.ts";
 import { expiredInRanges, isExpired, removalOf } from "./expired-keys.ts";
 import { keysToPrepare, LaterCommands } from "./later-commands.ts";
-import { mayRunPlain, runPlain, tryDirectPut } from "./plain-commands.ts";
+import { hasPendingKey, mayRunPlain, runPlain, tryDirectPut } from "./plain-commands.ts";
 import { type LogProposal, type ProposalFate, receiptOf } from "./proposal.ts";
 import {
   type LinearizableEnv,
@@ -421,7 +421,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (result.kind !== "commit" && commands.length === 0) return this.#confirm(now, result, reads);
     // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
     const isDependent =
-      commands.length > 0 || (this.#keys?.hasPending ?? env.pending.has(rowId.key));
+      commands.length > 0 || (this.#keys?.hasPending ?? hasPendingKey(env, request));
     const staged = new StagedCommits(env, rowId.partition);
     let outcome = result as Outcome;
     const holdChange = result.kind === "commit" ? result.holdChange : undefined;

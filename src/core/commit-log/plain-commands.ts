@@ -1,16 +1,29 @@
 /**
- * Runs a get or a put on the leader's own row, without a prepare and without a view. A row that has
- * one value is not even decoded. For anything unusual, the command needs its plan.
+ * Runs a get, a put or an atomic batch of puts on the leader's own rows, without a prepare and
+ * without a view. A row that has one value is not even decoded. For anything unusual, the command
+ * needs its plan.
  *
  * `tryDirectPut` and `runPlain` serve the first command of a request (`linearizable.ts`).
  * `plainGet` and `plainPut` also serve its later commands (`later-commands.ts`).
  */
 import type { Instant } from "../base/instant.ts";
-import { decodeRecord } from "../model/causality/record-codec.ts";
+import { REPLACE } from "../commands/keys.ts";
+import { commandOf } from "../commands/table.ts";
+import { TTL_MS_MAX } from "../model/buckets/catalogue.ts";
+import { decodeRecord, recordBytes } from "../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { nextTime } from "../model/causality/register.ts";
-import { onlyValueOf } from "../model/causality/simple-overwrite.ts";
+import { isValue, nextTime } from "../model/causality/register.ts";
+import { sealContext } from "../model/causality/sealed-context.ts";
+import { identityOf, onlyValueOf } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
+import {
+  isSameVersion,
+  type KeyVersion,
+  versionOfDot,
+  versionOfDots,
+} from "../model/crdt/key-version.ts";
+import type { Key } from "../model/keys/key.ts";
+import { type AtomicItemResult, batchKeysOf } from "../protocol/atomic-batch.ts";
 import type { WrittenRows } from "../protocol/messages.ts";
 import type { CoreReceipt, Outcome } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
@@ -18,12 +31,25 @@ import { OverwriteChange, type RowChange } from "../protocol/row-change.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { RowId } from "../quorum/env.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
+import { batchOutcome, BatchPlan, isKeyCheck } from "../plans/batch-plan.ts";
+import type { OpenedItem } from "../plans/batch-rules.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { loadRow, nextDotOf } from "../plans/local-rows.ts";
 import { entryBytesMax } from "../plans/draft.ts";
-import { createVersion, encodedPutOutcome, storeVersion } from "../plans/plain-put.ts";
-import { type Commit, type PlannedWrite, planTimeOf, writeTimeOf } from "../plans/plan.ts";
-import { storedOutcome, valueDelta } from "../plans/value-plan.ts";
+import {
+  createVersion,
+  encodedPutOutcome,
+  encodedPutResult,
+  storeVersion,
+} from "../plans/plain-put.ts";
+import {
+  type Commit,
+  type Plan,
+  type PlannedWrite,
+  planTimeOf,
+  writeTimeOf,
+} from "../plans/plan.ts";
+import { type Put, storedOutcome, valueDelta } from "../plans/value-plan.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
 import { DirectWrite, mayBeDirect } from "./direct-commits.ts";
 import { isExpired } from "./expired-keys.ts";
@@ -66,26 +92,40 @@ export function tryDirectPut(now: Instant, put: DirectPut): boolean {
 
 /** Whether the request should try `runPlain` in place of its prepare and its plan. */
 export function mayRunPlain({ env, admitted }: PlannedWrite, term: Term): boolean {
-  const { request, rowId } = admitted;
-  // Rule L18: A put must not starve a plan that waits for a range without pending changes.
-  const isPut = request.operation === "put" && !term.hasWaiters;
-  return (request.operation === "get" || isPut) && hasCurrentRows(env, term, rowId.partition);
+  const { operation } = admitted.request;
+  // Rule L18: A write must not starve a plan that waits for a range without pending changes.
+  const isWrite = (operation === "put" || operation === "batch") && !term.hasWaiters;
+  return (operation === "get" || isWrite) && hasCurrentRows(env, term, admitted.rowId.partition);
 }
 
 /** Returns what the plan would return, or undefined if the request needs its plan. */
-export function runPlain(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
-  const { env, admitted } = write;
+export function runPlain(
+  now: Instant,
+  write: PlannedWrite & { readonly plan: Plan },
+): Commit | Outcome | undefined {
+  const { env, admitted, plan } = write;
   const { request } = admitted;
   if (request.operation === "get") {
     return plainGet(now, env, admitted, request, receiptOf(write, 0, -1, 1));
   }
   // The plan of a resent put may have to refuse it for lack of space.
   if (request.call?.isResent === true) return undefined;
+  if (request.operation === "batch") {
+    // A step of a transaction across partitions, or a write to a unique index, has another plan.
+    return plan instanceof BatchPlan ? plainBatch(now, write, plan) : undefined;
+  }
   const change = plainPut(now, env, admitted, request);
   if (change === undefined) return undefined;
   const onQuorum = (receipt: CoreReceipt): Outcome =>
     plainPutOutcome(env, request, change, receipt);
   return { kind: "commit", changes: [change], onQuorum };
+}
+
+/** Whether a key that `runPlain` has read or written for the request has pending changes. */
+export function hasPendingKey({ pending }: PlanEnv, request: ClientRequest): boolean {
+  if (request.operation !== "batch") return pending.has(request.key);
+  // Rule L17: A check that has held only because of a pending change must be dropped with it.
+  return batchKeysOf(request.body).some((key) => pending.has(key));
 }
 
 /** Whether the leader's rows of the partition need no prepare, as long as they are readable. */
@@ -123,7 +163,7 @@ export function plainPut(
   now: Instant,
   env: PlanEnv,
   admitted: AdmittedRequest,
-  put: ClientRequest,
+  put: Put,
 ): RowChange | undefined {
   const { key, value, ttlMs } = put;
   const rowId = { partition: admitted.rowId.partition, key };
@@ -160,11 +200,89 @@ export function plainPutOutcome(
     : encodedPutOutcome(env, put, change.overwrite.record, receipt);
 }
 
-/** Whether the plan of a put would check nothing, and has no open write of its key to follow. */
-function needsNoChecks(env: PlanEnv, { rowId, bytes }: AdmittedRequest): boolean {
+/**
+ * Returns the commit of a batch whose checks hold, and whose items only replace plain values.
+ * Returns undefined if the batch needs its plan, which also reports every failure.
+ */
+function plainBatch(now: Instant, write: PlannedWrite, plan: BatchPlan): Commit | undefined {
+  const { env, admitted } = write;
+  const { batch, keys } = plan.opened();
+  const { checks, items, turn } = batch;
+  const written = plan.writes();
+  // A preview writes no key, and several items of one key must see each other's changes.
+  if (items.length === 0 || written.length < items.length) return undefined;
+  // The plan works in slices, and knows the exact limits of a commit.
+  if (items.length > env.collections.sliceRows || isLarge(env, admitted)) return undefined;
+  // The first run of a transaction must not overtake those that wait for their turns.
+  if (turn?.isRerun === false && env.turns.queuesOf(written).length > 0) return undefined;
+  const puts = items.map((item) => putOf(env, item));
+  if (!puts.every((put) => put !== undefined) || !checks.every(isKeyCheck)) return undefined;
+  const versions = new Map<Key, KeyVersion>();
+  let bytes = 0;
+  for (const key of keys) {
+    const row = plainRowOf(now, env, { partition: admitted.rowId.partition, key });
+    if (row === undefined || (bytes += row.bytes) > env.config.recordBytesMax) return undefined;
+    versions.set(key, row.version);
+  }
+  if (!checks.every(({ key, version }) => isSameVersion(versions.get(key)!, version))) {
+    return undefined;
+  }
+  const changes = puts.map((put) => plainPut(now, env, admitted, put));
+  if (!changes.every((change) => change !== undefined)) return undefined;
+  const results = changes.map((change) => itemResultOf(env, change));
+  return { kind: "commit", changes, onQuorum: (receipt) => batchOutcome(results, receipt) };
+}
+
+/** Returns the put that has the same effect as the item. Admission has refused any context. */
+function putOf(env: PlanEnv, { key, call }: OpenedItem): Put | undefined {
+  if (commandOf(call) !== REPLACE) return undefined;
+  const { value, ttlMs } = call.input as Parameters<typeof REPLACE.run>[1];
+  if (ttlMs === Infinity) return { key, value, ttlMs: env.layout().catalogue.of(key)?.ttlMs ?? 0 };
+  // The command keeps the expiry without a TTL, ends the key with 0, and refuses a fraction.
+  const isUsual = Number.isInteger(ttlMs) && ttlMs! > 0 && ttlMs! <= TTL_MS_MAX;
+  return isUsual ? { key, value, ttlMs: ttlMs! } : undefined;
+}
+
+/** Returns the version and the size of a key that is absent or has one live value. */
+function plainRowOf(
+  now: Instant,
+  env: PlanEnv,
+  rowId: RowId,
+): { readonly version: KeyVersion; readonly bytes: number } | undefined {
   const { partition, key } = rowId;
+  // An open write may hold the key, even against a batch that only checks it.
+  if (env.openKeys.has(key)) return undefined;
+  const last = env.pending.changesOf(key).at(-1);
+  // Rule L17: A check must see the pending changes of its key.
+  const bytes = last ? last.overwrite?.record : env.localReplica.recordBytes(partition, key);
+  if (typeof bytes === "object" && onlyValueOf(bytes, env.wall.ms) !== undefined) {
+    return { version: versionOfDot(identityOf(bytes).dot), bytes: bytes.length };
+  }
+  const row = loadRow(env, partition, key);
+  if (row === DAMAGED || !isPlainRecord(now, env, rowId, row.record)) return undefined;
+  const { record } = row;
+  const [dot, other] = record.dots;
+  if (other !== undefined || (dot !== undefined && !isValue(dot, ""))) return undefined;
+  return { version: versionOfDots(record), bytes: recordBytes(record) };
+}
+
+function itemResultOf(env: PlanEnv, change: RowChange): AtomicItemResult {
+  const { key, overwrite } = change;
+  if (overwrite !== undefined) return encodedPutResult(env, key, overwrite.record);
+  const context = sealContext(env.secret, key, change.delta.context);
+  return { existed: false, context, version: versionOfDots(change.delta) };
+}
+
+/** Whether the changes of the request may not fit into an entry. */
+function isLarge(env: PlanEnv, { bytes }: AdmittedRequest): boolean {
+  return 2 * bytes > entryBytesMax(env);
+}
+
+/** Whether the plan of a put would check nothing, and has no open write of its key to follow. */
+function needsNoChecks(env: PlanEnv, admitted: AdmittedRequest): boolean {
+  const { partition, key } = admitted.rowId;
   if (env.openKeys.has(key) || env.isRefilling(partition)) return false;
-  if (2 * bytes > entryBytesMax(env) || env.sizeLimits.of(key) !== undefined) return false;
+  if (isLarge(env, admitted) || env.sizeLimits.of(key) !== undefined) return false;
   return !env.journals.covers(key) && env.layout().catalogue.uniqueIndexesOf(key) === undefined;
 }
 

@@ -109,6 +109,11 @@ export class BatchPlan implements Plan {
     this.#turn = turn && new TurnWait(env, turn, claim);
   }
 
+  /** The validated batch, which is empty if the request is invalid, and all keys that it uses. */
+  opened(): { readonly batch: OpenedBatch; readonly keys: readonly Key[] } {
+    return { batch: this.#batch, keys: this.#keys };
+  }
+
   reads(_now: Instant, write: PlannedWrite): Reads {
     const { checks, items, preview } = this.#batch;
     const used = this.#usedKeys(write);
@@ -260,14 +265,7 @@ export class BatchPlan implements Plan {
       if (planned.change.delta.context.length > 0) changes.push(planned.change);
       results.push(planned.result);
     }
-    const resultOf = (receipt: CoreReceipt): Outcome => {
-      return {
-        kind: "result",
-        result: encodeAtomicResults(results),
-        context: EMPTY_BYTES,
-        receipt,
-      };
-    };
+    const resultOf = (receipt: CoreReceipt): Outcome => batchOutcome(results, receipt);
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     return { kind: "commit", changes, keys: this.#writes, onQuorum: resultOf };
   }
@@ -318,6 +316,10 @@ export class BatchPlan implements Plan {
   }
 }
 
+export function batchOutcome(results: readonly AtomicItemResult[], receipt: CoreReceipt): Outcome {
+  return { kind: "result", result: encodeAtomicResults(results), context: EMPTY_BYTES, receipt };
+}
+
 export function conflictOf(
   checks: readonly AtomicCheck[],
   failedChecks: readonly FailedCheck[],
@@ -332,7 +334,7 @@ export function conflictOf(
   return failed("CONFLICT", detail, { context: encodeConflict(failedChecks) });
 }
 
-function isKeyCheck({ bounds, index }: AtomicCheck): boolean {
+export function isKeyCheck({ bounds, index }: AtomicCheck): boolean {
   return bounds === undefined && index === undefined;
 }
 

@@ -5,7 +5,9 @@ import { nextTime } from "../model/causality/register.ts";
 import { sealContext } from "../model/causality/sealed-context.ts";
 import { hasOnlyValue, identityOf, type Overwrite } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
-import { versionOfDot } from "../model/crdt/key-version.ts";
+import { type KeyVersion, versionOfDot } from "../model/crdt/key-version.ts";
+import type { Key } from "../model/keys/key.ts";
+import type { AtomicItemResult } from "../protocol/atomic-batch.ts";
 import { inlineFirst, NO_ROWS, type RejectReason, type WrittenRows } from "../protocol/messages.ts";
 import type { CoreReceipt, Outcome } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
@@ -16,6 +18,8 @@ import { storedOutcome, valueDelta } from "./value-plan.ts";
 
 /** The changes of a write. A put on a row with a single value has them already encoded. */
 export type NewVersion = Overwrite | readonly RowChange[];
+
+type PutResult = AtomicItemResult & { readonly version: KeyVersion };
 
 /** Returns undefined if the put needs a plan. */
 export function createVersion(
@@ -53,9 +57,15 @@ export function encodedPutOutcome(
 ): Outcome {
   if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
   if (!hasOnlyValue(delta)) return storedOutcome(env, request, decodeRecord(delta)!, receipt);
-  const { dot, context: entries } = identityOf(delta);
-  const context = sealContext(env.secret, request.key, entries);
-  return { kind: "stored", context, receipt, version: versionOfDot(dot) };
+  const { context, version } = encodedPutResult(env, request.key, delta);
+  return { kind: "stored", context, receipt, version };
+}
+
+/** Returns what a put reports for an encoded delta that has one value and no gaps. */
+export function encodedPutResult(env: CoordinatorEnv, key: Key, delta: Uint8Array): PutResult {
+  const { dot, context } = identityOf(delta);
+  const sealed = sealContext(env.secret, key, context);
+  return { existed: false, context: sealed, version: versionOfDot(dot) };
 }
 
 /** Returns the change of a put whose row is new or has several values. */

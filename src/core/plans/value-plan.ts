@@ -76,7 +76,7 @@ export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
 }
 
-type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
+export type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 
 /** The first commit of a put, which a replica has acknowledged with a conflict. */
 interface Conflict {
