@@ -191,7 +191,8 @@ interface MergedRow {
   readonly before: RowRead;
   readonly row: Uint8Array;
   readonly dot: LocalDot | undefined;
-  readonly delta: CausalRecord;
+  /** It is undefined for an overwrite, which is not decoded. */
+  readonly delta: CausalRecord | undefined;
   /** Whether the row's record is the delta. */
   readonly isReplaced: boolean;
 }
@@ -356,7 +357,8 @@ export class Replica {
   /** Like `storeRows`, without decoding. Returns false if the new row would need a merge. */
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: Waiter): boolean {
     const { row, record, epoch, n } = overwrite;
-    if (!this.#acceptsOverwrite(rowId, overwrite)) return false;
+    if (!this.#replacesRow(rowId, record, NO_ACTOR)) return false;
+    this.#reportDot(rowId.key, this.#identity, overwrite);
     const entry = this.#entryOf(rowId, record, waiter.stamp ?? OWN_STAMP);
     const dot = { epoch, n };
     this.wasRejected = !this.#persist(rowId, row, waiter, dot, entry);
@@ -364,12 +366,15 @@ export class Replica {
     return true;
   }
 
-  /** Returns true, and reports the new dot, if the row of the overwrite needs no merge. */
-  #acceptsOverwrite(rowId: RowId, { record, epoch, n }: Overwrite): boolean {
-    if (!this.#replacesRow(rowId, record, NO_ACTOR)) return false;
-    const { high, low } = this.#identity;
-    this.#effects.emit({ kind: "dot-minted", key: rowId.key, high, low, epoch, n });
-    return true;
+  #reportDot(key: Key, { high, low }: ActorId, { epoch, n }: LocalDot): void {
+    this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
+  }
+
+  /** Reports the dots that this node has assigned for a change. */
+  #reportDots(change: RowChange): void {
+    const { key, isMinted, overwrite } = change;
+    if (overwrite !== undefined) this.#reportDot(key, this.#identity, overwrite);
+    else if (isMinted) for (const dot of change.delta.dots) this.#reportDot(key, dot, dot);
   }
 
   /**
@@ -556,31 +561,18 @@ export class Replica {
     isOwn = true,
   ): boolean {
     for (const change of changes) {
-      const { key, overwrite } = change;
-      const rowId = { partition, key };
-      if (overwrite !== undefined && this.#acceptsOverwrite(rowId, overwrite)) {
-        const [before, { row }] = [this.#lastRow, overwrite];
-        if (!this.#persist(rowId, row, undefined, undefined, undefined, canUseReserve)) {
-          return false;
-        }
-        this.#onOwnWrite?.(key, before, row);
-        continue;
-      }
-      const { delta, isMinted } = change;
+      const { key } = change;
       const merged = this.#merge(partition, change);
       if (merged === "damaged") {
         this.skippedChanges++;
         continue;
       }
       if (typeof merged === "string") return false;
-      for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
-        this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-      }
-      const dot = this.#unpersisted.get(key) && merged.dot;
-      if (!this.#persist(rowId, merged.row, undefined, dot, undefined, canUseReserve, delta)) {
-        return false;
-      }
-      if (isOwn) this.#onOwnWrite?.(key, merged.before, merged.row);
+      this.#reportDots(change);
+      const { before, row, delta } = merged;
+      const [rowId, dot] = [{ partition, key }, this.#unpersisted.get(key) && merged.dot];
+      if (!this.#persist(rowId, row, undefined, dot, undefined, canUseReserve, delta)) return false;
+      if (isOwn) this.#onOwnWrite?.(key, before, row);
     }
     return true;
   }
@@ -814,16 +806,19 @@ export class Replica {
       }
       merged.push(row);
     }
-    for (const { key, delta, isMinted } of changes) {
-      for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
-        this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-      }
-    }
+    for (const change of changes) this.#reportDots(change);
     return merged;
   }
 
   /** Returns the row with the delta joined into it. The row is rarely decoded for this. */
-  #merge(partition: number, { key, delta, isMinted }: RowChange): MergedRow | RejectReason {
+  #merge(partition: number, change: RowChange): MergedRow | RejectReason {
+    const { key, isMinted, overwrite } = change;
+    if (overwrite && this.#replacesRow({ partition, key }, overwrite.record, NO_ACTOR)) {
+      const { row, epoch, n } = overwrite;
+      const dot = { epoch, n };
+      return { key, before: this.#lastRow, row, dot, delta: undefined, isReplaced: true };
+    }
+    const { delta } = change;
     const before = this.#read(partition, key);
     const isPlain = typeof before === "object" && !hasReservation(before);
     const encoded = isPlain ? joinEncoded(before, UNRESERVED_HEAD_BYTES, delta) : undefined;
