@@ -100,13 +100,14 @@ async function runAttempt<Result>(
     onlyKey === undefined && (failure === undefined || dependsOnData(failure.error));
   const runMs = clock.now() - startedAt;
   const turn = retries.afterRun(runMs);
-  const batch = { ...attempt.batch, progress: retries.progressAfter(runMs) };
-  const onlyChecks = { ...batch, items: [] };
+  const { checks, items } = attempt.batch;
+  const progress = retries.progressAfter(runMs);
+  const onlyChecks = { checks, items: [], progress };
   const commits = "result" in ended && attempt.hasWrites;
   let conflict: Conflict | undefined;
   if (commits || isValidated) {
     conflict = await turns
-      .send(attempt, commits ? batch : onlyChecks, turn)
+      .send(attempt, commits ? { checks, items, progress } : onlyChecks, turn)
       .catch(async (error: unknown) => {
         // Rule L48: A batch can be refused before its checks run, such as for the size of a value.
         const current = isRefusal(error) ? await attempt.confirmReads() : undefined;

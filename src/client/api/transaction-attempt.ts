@@ -281,7 +281,10 @@ export class TransactionAttempt {
   }
 
   addCheck(check: AtomicCheck): void {
-    this.#checks.set(JSON.stringify(check), check);
+    const { key, bounds, index, version } = check;
+    // Most checks are of one key, and `JSON.stringify` is slow.
+    const id = bounds || index ? JSON.stringify(check) : formatVersion(version) + key;
+    this.#checks.set(id, check);
   }
 
   /** Adds writes that the attempt never reads, and that may take time to prepare. */
@@ -297,7 +300,7 @@ export class TransactionAttempt {
    */
   async end(): Promise<{ readonly error: unknown } | undefined> {
     this.#hasEnded = true;
-    await Promise.all(this.#deferred);
+    if (this.#deferred.length > 0) await Promise.all(this.#deferred);
     return this.#failure;
   }
 
@@ -315,8 +318,10 @@ export class TransactionAttempt {
 
   /** The checks of everything that the attempt has read, and its writes. */
   get batch(): AtomicBatch {
-    const items = [...this.#writes.values()].flatMap((writes) => writes.items);
-    return { checks: [...this.#checks.values()], items: items.concat(...this.#appended) };
+    const items: AtomicItem[] = [];
+    for (const writes of this.#writes.values()) for (const item of writes.items) items.push(item);
+    for (const appended of this.#appended) for (const item of appended) items.push(item);
+    return { checks: [...this.#checks.values()], items };
   }
 
   #itemsOf(key: Key): readonly AtomicItem[] {
