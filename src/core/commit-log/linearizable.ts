@@ -626,6 +626,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.#phase = "sent";
     this.#mayHaveWritten = true;
     this.#onDirect();
+    this.plan.onCommitted?.(now);
   }
 
   /**

@@ -57,37 +57,55 @@ import { receiptOf } from "./proposal.ts";
 import type { LinearizableEnv } from "./staged-commits.ts";
 import type { Term } from "./term.ts";
 
+interface PlainWrite extends PlannedWrite {
+  readonly plan: Plan;
+}
+
+interface BatchCommit extends Commit {
+  onQuorum(receipt: CoreReceipt): Outcome;
+}
+
 /** The operation of a direct put, which is finished once its row is durable. */
-interface DirectPut extends PlannedWrite {
+interface DirectPut extends PlainWrite {
   readonly env: LinearizableEnv;
   readonly hasResponded: boolean;
   finish(now: Instant, outcome: Outcome): void;
 }
 
-/** Stores a plain put at once and without its plan, if it can be the next direct commit. */
+/**
+ * Stores a plain put at once and without its plan, if it can be the next direct commit. The put may
+ * be the only item of a batch.
+ */
 export function tryDirectPut(now: Instant, put: DirectPut): boolean {
   const { env, admitted } = put;
   const { request, rowId } = admitted;
-  const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
+  const term = writesOnlyOwnKey(request) ? env.logs.termOf(rowId.partition) : undefined;
   if (term?.acceptsDirect(now) !== true || !mayBeDirect(request.call)) return false;
   if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
   if (env.turns.find(now, admitted, rowId.key) !== undefined) return false;
   // Rule X2: The intent of a held scope was planned from the row as it is.
   if (term.holds.ofKey(env.layout().partitioner, rowId.key) !== undefined) return false;
+  const batch = plainBatch(now, put);
   const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
     if (put.hasResponded) return;
-    put.finish(
-      at,
-      encodedPutOutcome(env, request, (rows as WrittenRows).delta, receiptOf(put, token, 1, 1)),
-    );
+    const [receipt, { delta }] = [receiptOf(put, token, 1, 1), rows as WrittenRows];
+    put.finish(at, batch?.onQuorum(receipt) ?? encodedPutOutcome(env, request, delta, receipt));
   });
-  const version = createVersion(env, request, rowId);
+  const version =
+    request.operation === "put"
+      ? createVersion(env, request, rowId)
+      : (batch?.changes[0]!.overwrite ?? batch?.changes);
   const rows = version && storeVersion(env, rowId, version, write);
   // After a rejection by a full disk, the plan finds out why the put must fail.
   if (typeof rows !== "object" || env.localReplica.wasRejected) return false;
   const token = term.takeDirectToken();
   env.logs.direct.onStored(write);
   return true;
+}
+
+function writesOnlyOwnKey({ operation, key, body }: ClientRequest): boolean {
+  if (operation !== "batch") return operation === "put";
+  return body.items.length === 1 && body.items[0]!.key === key;
 }
 
 /** Whether the request should try `runPlain` in place of its prepare and its plan. */
@@ -99,21 +117,15 @@ export function mayRunPlain({ env, admitted }: PlannedWrite, term: Term): boolea
 }
 
 /** Returns what the plan would return, or undefined if the request needs its plan. */
-export function runPlain(
-  now: Instant,
-  write: PlannedWrite & { readonly plan: Plan },
-): Commit | Outcome | undefined {
-  const { env, admitted, plan } = write;
+export function runPlain(now: Instant, write: PlainWrite): Commit | Outcome | undefined {
+  const { env, admitted } = write;
   const { request } = admitted;
   if (request.operation === "get") {
     return plainGet(now, env, admitted, request, receiptOf(write, 0, -1, 1));
   }
   // The plan of a resent put may have to refuse it for lack of space.
   if (request.call?.isResent === true) return undefined;
-  if (request.operation === "batch") {
-    // A step of a transaction across partitions, or a write to a unique index, has another plan.
-    return plan instanceof BatchPlan ? plainBatch(now, write, plan) : undefined;
-  }
+  if (request.operation === "batch") return plainBatch(now, write);
   const change = plainPut(now, env, admitted, request);
   if (change === undefined) return undefined;
   const onQuorum = (receipt: CoreReceipt): Outcome =>
@@ -204,8 +216,9 @@ export function plainPutOutcome(
  * Returns the commit of a batch whose checks hold, and whose items only replace plain values.
  * Returns undefined if the batch needs its plan, which also reports every failure.
  */
-function plainBatch(now: Instant, write: PlannedWrite, plan: BatchPlan): Commit | undefined {
-  const { env, admitted } = write;
+function plainBatch(now: Instant, { env, admitted, plan }: PlainWrite): BatchCommit | undefined {
+  // A step of a transaction across partitions, or a write to a unique index, has another plan.
+  if (!(plan instanceof BatchPlan)) return undefined;
   const { batch, keys } = plan.opened();
   const { checks, items, turn } = batch;
   const written = plan.writes();

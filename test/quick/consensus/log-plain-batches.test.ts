@@ -10,6 +10,7 @@ import {
   REPLACE_SIGNATURE,
   SUMMARY_SIGNATURE,
 } from "#src/core/commands/signatures.ts";
+import { Term } from "#src/core/commit-log/term.ts";
 import { type BucketSettings, TTL_MS_MAX } from "#src/core/model/buckets/catalogue.ts";
 import { EXPIRY_MS_MAX } from "#src/core/model/causality/register.ts";
 import { ABSENT_VERSION, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
@@ -24,6 +25,7 @@ import {
   decodeAtomicResults,
   decodeConflict,
 } from "#src/core/protocol/atomic-batch.ts";
+import { asLocal } from "#src/core/protocol/call-id.ts";
 import type { ResultOutcome } from "#src/core/protocol/outcomes.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
@@ -48,7 +50,9 @@ function batchCluster(options: Partial<SimulationOptions> = {}, settings: Bucket
     cluster.send(sim.replicas(fields.key!)[0]!, line, fields, 0);
   const startBatch = (parts: Partial<AtomicBatch>, fields?: RequestFields): OpenRequest => {
     const body = { checks: [], items: [], ...parts };
-    const request = { key: batchKeysOf(body)[0]!, body, call: cluster.newCall() };
+    // The only member may commit the batch of a caller in its process directly.
+    const call = options.nodes === 1 ? asLocal(cluster.newCall()) : cluster.newCall();
+    const request = { key: batchKeysOf(body)[0]!, body, call };
     return start("", { operation: "batch", ...request, ...fields });
   };
   const startPut = (name: string, value: string, fields?: RequestFields): OpenRequest =>
@@ -140,6 +144,7 @@ function randomHistory(nodes: number, settings: BucketSettings): unknown[] {
     const other = random.chance(0.3)
       ? start(random.pick(OTHER_WRITES), { key: key(name) })
       : cluster.startPut(name, "1");
+    if (random.chance(0.4)) resultOf(other);
     const sent = [other, ...batches.map((batch) => startBatch(batch))];
     for (const open of sent) resultOf(open);
     history.push(sent.map(({ outcome }) => outcome));
@@ -229,6 +234,25 @@ test("plain batches: the version of a counter, a collection or a key with its ow
     assert.equal(batch({ items: [replace(name, "1")] }), "result");
   }
   assert.equal(plans(), 6);
+});
+
+test("plain batches: the only member stores a batch of one put at once, and ends its turn", (t) => {
+  const cluster = batchCluster({ nodes: 1, replicas: 1 });
+  const { key, startBatch, startPut, resultOf, batch, valueOf, absent, current, replace } = cluster;
+  const proposals = t.mock.method(Term.prototype, "propose").mock;
+  for (const name of ["z", "new"]) {
+    assert.equal(batch({ checks: [current(name)], items: [replace(name, "1")] }), "result");
+  }
+  assert.deepEqual([valueOf("z"), valueOf("new"), proposals.callCount()], ["1", "1", 0]);
+  const items = [replace("z", "2")];
+  assert.equal(batch({ checks: [absent("z")], items, turn: TURN }), "CONFLICT");
+  const rerun = startBatch({ checks: [current("z")], items, turn: { ...TURN, isRerun: true } });
+  assert.deepEqual([startPut("z", "3"), rerun].map(resultOf), ["stored", "result"]);
+  assert.deepEqual([valueOf("z"), proposals.callCount()], ["3", 0]);
+  batch({ items: [replace("z", "4"), replace("a", "4")] });
+  resultOf(startBatch({ checks: [current("z")], items: [replace("b", "5")] }, { key: key("z") }));
+  assert.deepEqual(["z", "a", "b"].map(valueOf), ["4", "4", "5"]);
+  cluster.check();
 });
 
 test("rule L17: a check fails if its key has a pending change", () => {
