@@ -15,7 +15,7 @@
  *
  * Three shortcuts save CPU time. Each leaves anything unusual to the steps above.
  *
- *     runPlain        replaces steps 2 and 3 of gets, puts and batches of puts (`plain-commands.ts`)
+ *     runPlain        replaces steps 2 and 3 of a get, a put or a batch (`plain-commands.ts`)
  *     tryDirectPut    replaces all steps of a put on the only member (`plain-commands.ts`)
  *     LaterCommands   adds the other commands of a run to step 3 (`later-commands.ts`)
  */

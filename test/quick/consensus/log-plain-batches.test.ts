@@ -252,6 +252,7 @@ test("plain batches: the only member stores a batch of one put at once, and ends
   batch({ items: [replace("z", "4"), replace("a", "4")] });
   resultOf(startBatch({ checks: [current("z")], items: [replace("b", "5")] }, { key: key("z") }));
   assert.deepEqual(["z", "a", "b"].map(valueOf), ["4", "4", "5"]);
+  assert.equal(proposals.callCount(), 2);
   cluster.check();
 });
 
@@ -367,16 +368,22 @@ test("plain batches: a rerun ends its turn, and the first run of another transac
   assert.deepEqual([plans(), valueOf("z")], [0, "4"]);
 });
 
-test("plain batches: a batch without a transaction waits for the turn of one", () => {
-  const { sim, startBatch, resultOf, batch, absent, current, replace } = batchCluster();
-  const checks = [current("z")];
-  batch({ checks: [absent("z")], items: [replace("z", "1")], turn: TURN });
-  const other = startBatch({ items: [replace("a", "2"), replace("z", "2")] });
-  sim.runFor(5);
-  const turn = { ...TURN, isRerun: true };
-  assert.equal(batch({ checks, items: [replace("z", "1")], turn }), "result");
-  assert.equal(resultOf(other), "result");
-});
+for (const nodes of [1, 3]) {
+  test(`plain batches: a write without a transaction waits for a turn, with ${nodes} nodes`, () => {
+    const cluster = batchCluster({ nodes, replicas: nodes });
+    const { sim, startBatch, startPut, resultOf, batch, absent, current, replace } = cluster;
+    const items = [replace("z", "1")];
+    for (const write of [() => startPut("z", "2"), () => startBatch({ items })]) {
+      const checks = [current("z")];
+      batch({ checks: [absent("z")], items, turn: TURN });
+      const other = write();
+      sim.runFor(5);
+      assert.equal(batch({ checks, items, turn: { ...TURN, isRerun: true } }), "result");
+      resultOf(other);
+      assert.notEqual(other.outcome!.kind, "failed");
+    }
+  });
+}
 
 test("plain batches: a preview and an invalid batch write nothing", () => {
   const { key, startBatch, resultOf, batch, valueOf, replace } = batchCluster();
