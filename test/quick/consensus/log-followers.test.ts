@@ -487,6 +487,7 @@ test("rule L55: a root shows nothing once the follower has skipped to a later en
   a.write("y");
   writeNothing();
   missed.stop();
+  cluster.hold({ to: "b" });
   writeNothing();
   late.release();
   assert.deepEqual([[...c.rows], isReady()], [["x"], false]);
