@@ -155,6 +155,10 @@ export class Producer {
     if (!isAborted) this.committed++;
   }
 
+  completedCount(): Promise<number> {
+    return this.target.data.valueList(completedKey(this.tenant)).size();
+  }
+
   async problems(): Promise<string[]> {
     const { queue, data, isOrdered } = this.target;
     const completed = await data.valueList(completedKey(this.tenant)).values();

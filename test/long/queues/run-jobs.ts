@@ -62,6 +62,8 @@ const NEW_SHARE = 0.2;
 const TENANTS = 25;
 /** With all tenants of all queues, this allows about 400 jobs a second. */
 const THINK_MS_MAX = 500;
+/** A producer waits for its workers, or a slow machine would end with a backlog of any size. */
+const BACKLOG_MAX = 100;
 const LAYOUT_CHANGE_EVERY = 13;
 const DRAIN_WITHIN_MS = 300_000;
 
@@ -141,8 +143,12 @@ export async function runJobs(plan: JobRunPlan): Promise<JobRunReport> {
   const committed = (): number => producers.reduce((sum, each) => sum + each.committed, 0);
   let isProducing = true;
   const produce = async (producer: Producer): Promise<void> => {
+    let completed = 0;
+    const count = async (): Promise<void> => void (completed = await producer.completedCount());
     while (isProducing) {
-      await Promise.all([producer.enqueue(db, tryRun), sleep(randomInt(THINK_MS_MAX))]);
+      const isBehind = producer.committed - completed > BACKLOG_MAX;
+      const step = isBehind ? tryRun(count) : producer.enqueue(db, tryRun);
+      await Promise.all([step, sleep(randomInt(THINK_MS_MAX))]);
     }
   };
   const reach = (count: number): Promise<void> =>
