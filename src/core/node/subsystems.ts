@@ -524,8 +524,9 @@ function createReplica(
       if (node.layout.partitioner.isMisplaced(partition, key)) return;
       node.layouts.mover.onWritten(node.now, rowId);
       // The collection of a tombstone changes nothing that a plan has seen, so none starts again.
-      if (!pending.isMerging && !removesTombstone(before, row))
+      if (!pending.isMerging && !removesTombstone(before, row)) {
         node.coordinator.openKeys.onRow(key);
+      }
       if (before === DAMAGED) {
         node.logs.onRowRepaired(node.now, partition);
         node.layouts.onRowReplaced(node.now, partition);

@@ -231,8 +231,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   /** Starts requests that arrived together, in order. */
   requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
     const rows = this.#prefetch(requests);
-    for (let at = 0; at < requests.length; at++)
+    for (let at = 0; at < requests.length; at++) {
       this.request(now, requests[at]!, rows[at]!, undefined);
+    }
   }
 
   /** Like `requestBatch`, for requests that peers have forwarded. */
