@@ -41,7 +41,8 @@ import {
   stepOf,
 } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
-import { laterOutcomesOf, WOULD_WAIT } from "../protocol/run.ts";
+import { laterOutcomesOf } from "../protocol/run.ts";
+import { WOULD_WAIT } from "../protocol/shared-run.ts";
 import type { RequestChanges } from "../quorum/env.ts";
 import { reachableNodes } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../quorum/operation.ts";

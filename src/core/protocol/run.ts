@@ -10,19 +10,13 @@
  */
 import { hasSizeLimit } from "../model/buckets/catalogue.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { type Failed, failed, type Outcome } from "./outcomes.ts";
+import type { Outcome } from "./outcomes.ts";
 import { payloadBytes } from "./request-size.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "./requests.ts";
 
 /** These two limit the work of a run, which its coordinator does in one turn. */
 export const RUN_COMMANDS_MAX = 256;
 export const RUN_BYTES_MAX: number = 128 * 1024;
-
-/** Ends a shared run whose first command would have to wait. No caller retries a conflict. */
-export const WOULD_WAIT: Failed = failed(
-  "CONFLICT",
-  "a shared run cannot wait for its key; nothing was written, so send its commands separately",
-);
 
 const NO_OUTCOMES: readonly Outcome[] = [];
 
@@ -49,11 +43,6 @@ export function suitsFollower({ catalogue, regions }: Layout, request: ClientReq
 
 function isGet({ operation }: ClientRequest): boolean {
   return operation === "get";
-}
-
-/** Whether the outcome is `WOULD_WAIT`. No command has run or failed then, so none is reported. */
-export function wouldWait({ isShared }: ClientRequest, outcome: Outcome): boolean {
-  return isShared && outcome.kind === "failed" && outcome.code === WOULD_WAIT.code;
 }
 
 export function runOf(

@@ -31,7 +31,8 @@ import {
 import { endedTransactionOf, outcomeNameOf } from "../protocol/transaction-progress.ts";
 import { hasTransactionTiming } from "../protocol/request-timing.ts";
 import { type ClientRequest, isPeerStep, isReadOnly } from "../protocol/requests.ts";
-import { laterOutcomesOf, wouldWait } from "../protocol/run.ts";
+import { laterOutcomesOf } from "../protocol/run.ts";
+import { wouldWait } from "../protocol/shared-run.ts";
 import type { CoordinatorEnv, HeldKeys, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";

@@ -569,6 +569,7 @@ test("rule L57: a shared run ends at a get of a key with pending changes, and do
   for (const node of [first, third]) {
     assert.deepEqual(resultsOf(start(["get a", "get z"], SHARED, node)), ["CONFLICT"]);
   }
+  sim.runFor(20);
   assert.deepEqual(resultsOf(start(["get a", "get z"], SHARED, third)), ["not-found", "0"]);
   assert.equal(put.result, undefined);
   votes.release();
