@@ -640,6 +640,18 @@ for (const obstacle of ["undecodable", "outdated"]) {
   });
 }
 
+for (const others of [[], [["b", 0]]]) {
+  test(`an outdated job does not take the room of the next, with ${others.length} lanes behind`, async (t) => {
+    const { db, finish, work, values } = await start();
+    const outdated = [["a", 0], ...others];
+    await finish(enqueueAll(db, [...outdated, ["a", 1]]));
+    outdate(t, outdated);
+    work(undefined, { concurrency: 2 });
+    // The other jobs are outdated only for a read, so a signal may start them later.
+    assert.equal((await values(300))[0], "a,1");
+  });
+}
+
 test("a lane keeps its turn if only the job of another lane has started", async (t) => {
   const { db, finish, work, values } = await start();
   await finish(enqueueAll(db, ["plain", ["a", 0], ["a", 1]]));

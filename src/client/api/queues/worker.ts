@@ -294,11 +294,17 @@ export class Worker implements JobContext {
     );
     const chosen: Listed[] = [];
     let last: Listed | undefined;
+    /** The last chosen job before the first one that has found no room. */
+    let beforeFull: Listed | undefined;
     for (const each of listed.slice(place * share)) {
       if (this.#freeCount === 0) break;
       last = each;
-      if (this.#taken.has(each.key) || !this.#hasRoom(each.key) || !isAvailable(each)) continue;
+      if (this.#taken.has(each.key) || !isAvailable(each)) continue;
       if ((this.#rejected.get(each.key) ?? 0) > this.jobs.clock.now()) continue;
+      if (!this.#hasRoom(each.key)) {
+        beforeFull ??= chosen.at(-1);
+        continue;
+      }
       this.#count(each.key, 1);
       chosen.push(each);
     }
@@ -314,6 +320,11 @@ export class Worker implements JobContext {
     this.#needsAnotherCycle ||= place > 0 || isTaken.includes(true);
     // A busy worker asks for no signal, so it has to look for new times by itself.
     if (this.#needsAnotherCycle) for (const wakeup of Object.values(timed)) wakeup.set();
+    // The chosen jobs were outdated, so there is room after all, and no job would wake this loop.
+    if (beforeFull !== undefined && !isTaken.includes(true)) {
+      this.#after = beforeFull.position;
+      return;
+    }
     if (last !== undefined) {
       const lane = afterLane(last);
       const ofLane = isTaken.filter((_, at) => afterLane(chosen[at]!) === lane);
