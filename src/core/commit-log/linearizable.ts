@@ -42,7 +42,7 @@ import {
 } from "../protocol/requests.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
-import { WOULD_WAIT } from "../protocol/shared-run.ts";
+import { WOULD_WAIT } from "../quorum/shared-run.ts";
 import type { RequestChanges } from "../quorum/env.ts";
 import { reachableNodes } from "../quorum/fallback-selector.ts";
 import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../quorum/operation.ts";

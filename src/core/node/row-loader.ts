@@ -27,7 +27,7 @@ import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { storedBounds, isValidRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
-import { WOULD_WAIT } from "../protocol/shared-run.ts";
+import { WOULD_WAIT } from "../quorum/shared-run.ts";
 import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import type { RowLoads, RowRange } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";

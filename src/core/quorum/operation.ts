@@ -32,7 +32,7 @@ import { endedTransactionOf, outcomeNameOf } from "../protocol/transaction-progr
 import { hasTransactionTiming } from "../protocol/request-timing.ts";
 import { type ClientRequest, isPeerStep, isReadOnly } from "../protocol/requests.ts";
 import { laterOutcomesOf } from "../protocol/run.ts";
-import { wouldWait } from "../protocol/shared-run.ts";
+import { wouldWait } from "./shared-run.ts";
 import type { CoordinatorEnv, HeldKeys, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";

@@ -45,7 +45,7 @@ import {
   withCallId,
 } from "../protocol/requests.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
-import { wouldWait } from "../protocol/shared-run.ts";
+import { wouldWait } from "../quorum/shared-run.ts";
 import type {
   HeldKeys,
   RequestSpan,

@@ -26,7 +26,7 @@ import {
   withEnvelope,
   type OperationKind,
 } from "../../core/protocol/requests.ts";
-import { wouldWait } from "../../core/protocol/shared-run.ts";
+import { wouldWait } from "../../core/quorum/shared-run.ts";
 import { endedTransactionOf, wholeMsOf } from "../../core/protocol/transaction-progress.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { KeepAlive } from "../../net/tcp/keep-alive.ts";

@@ -21,7 +21,7 @@ import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import type { RunClient } from "#src/core/protocol/request-client.ts";
 import { type ClientRequest, isReadOnly } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
-import { WOULD_WAIT, wouldWait } from "#src/core/protocol/shared-run.ts";
+import { WOULD_WAIT, wouldWait } from "#src/core/quorum/shared-run.ts";
 import type { CallFailure, CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { CROSS_SLOT } from "#src/gateway/redis/session/program-session.ts";
 import {

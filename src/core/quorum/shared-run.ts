@@ -1,6 +1,6 @@
-/** The refusal of a run (`run.ts`) that several connections of a gateway share. See rule L57. */
-import { type Failed, failed, type Outcome } from "./outcomes.ts";
-import type { ClientRequest } from "./requests.ts";
+/** The refusal of a run (`protocol/run.ts`) that several connections share. See rule L57. */
+import { type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
+import type { ClientRequest } from "../protocol/requests.ts";
 
 /** Ends a shared run whose first command would have to wait. No caller retries a conflict. */
 export const WOULD_WAIT: Failed = failed(
