@@ -236,19 +236,6 @@ for (const [kind, db, group] of [
 describe("a worker", { concurrency: 8 }, () => {
   const db = embedded;
 
-  test("takes turns among tenants", async (t) => {
-    const queue = db.queue<null>(newName());
-    for (const tenant of ["a", "b", "c"]) {
-      await Promise.all([...Array(40).keys()].map((job) => queue.enqueue([tenant, job], null)));
-    }
-    const order: unknown[] = [];
-    work(t, queue, ({ key: [tenant] }) => order.push(tenant), { concurrency: 1 });
-    await emptied(db, queue);
-    for (let at = 0; at < order.length; at += 3) {
-      assert.equal(new Set(order.slice(at, at + 3)).size, 3);
-    }
-  });
-
   test("moves the due jobs of other tenants before the end of a large backlog", async (t) => {
     const queue = db.queue<null>(newName());
     const delayed = (key: UserKey, at: number) => [key, { state: "delayed", at }] as const;

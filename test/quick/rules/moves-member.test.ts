@@ -101,7 +101,7 @@ class Member {
   readonly mover: BucketMover;
   readonly engine = new MemoryEngine({ completed() {}, failed() {} }, { high: 1, low: 2 });
   readonly pushes: Map<string, FakePush> = new Map();
-  readonly facts: Set<string> = new Set();
+  readonly conditions: Set<string> = new Set();
   readonly down: Set<string> = new Set();
   readonly completed: Set<number> = new Set();
   merged: "stored" | "full" | "later" = "stored";
@@ -110,7 +110,7 @@ class Member {
 
   /** The member has these rows when the move starts. */
   constructor(options: MoveOptions = {}, rows: readonly Uint8Array[] = [VALUE]) {
-    const has = (fact: string) => (): boolean => this.facts.has(fact);
+    const has = (condition: string) => (): boolean => this.conditions.has(condition);
     this.#bucket = options.bucket ?? "b";
     this.layout = moving(options);
     const keys = Array.from({ length: 2 * rows.length + 9 }, (_, at) =>
@@ -126,7 +126,7 @@ class Member {
       config: DEFAULT_LAYOUT_CONFIG,
       rows: Object.assign(this.engine, {
         storeCopies: (_: unknown, done: (now: number, isStored: boolean) => void) => {
-          done(this.now, !this.facts.has("rejects"));
+          done(this.now, !this.conditions.has("rejects"));
           return true;
         },
       }),
@@ -150,12 +150,13 @@ class Member {
         isRecovering: has("recovery"),
         hasFeed: has("feed"),
         callFences: () => ({ logFenceMs: 0 }),
-        canMoveWithout: () => !this.facts.has("needs all"),
+        canMoveWithout: () => !this.conditions.has("needs all"),
         merge: () => this.merged,
         probe: () => false,
         endProbe: () => {},
         completeLog: (_now: number, partition: number) => this.completed.has(partition),
-        ensureTail: (_now: number, partition: number) => !this.facts.has(`no tail ${partition}`),
+        ensureTail: (_now: number, partition: number) =>
+          !this.conditions.has(`no tail ${partition}`),
       },
     } as unknown as BucketMoverDeps);
     this.mover.start(this.now);
@@ -352,21 +353,21 @@ test("rule M1: a member sends all rows again in a new move, and after each step 
 });
 
 test("rule M8: a member is not ready while a write may be outside of its rows", () => {
-  for (const fact of ["hints", "open writes", "lost keys", "stale rows", "recovery"]) {
+  for (const condition of ["hints", "open writes", "lost keys", "stale rows", "recovery"]) {
     for (const stage of STAGES) {
       const member = new Member().send().enter(stage);
-      member.facts.add(fact);
-      const isHarmless = fact === "open writes" && stage === "copying";
-      assert.equal(member.state, isHarmless ? "ready" : "working", `${fact} in ${stage}`);
+      member.conditions.add(condition);
+      const isHarmless = condition === "open writes" && stage === "copying";
+      assert.equal(member.state, isHarmless ? "ready" : "working", `${condition} in ${stage}`);
     }
   }
 });
 
 test("rule M9: a member that was not drained at the fence asks for another, under any later layout", () => {
-  for (const fact of ["hints", "open writes"]) {
+  for (const condition of ["hints", "open writes"]) {
     const member = new Member().send().enter("closed");
-    member.facts.add(fact);
-    member.enter("fenced").facts.clear();
+    member.conditions.add(condition);
+    member.enter("fenced").conditions.clear();
     const { data, epoch } = member.layout;
     assert.equal(member.adopt(new Layout({ ...data, epoch: epoch + 1 })).state, "needs-fence");
     assert.equal(member.enter("fenced").state, "ready");
@@ -377,7 +378,7 @@ test("rule M7: a member waits for the tail of each log that will have keys of th
   const grouped = moving({});
   const { partition } = grouped.catalogue.moves.get("b")!;
   const member = new Member().send();
-  member.facts.add(`no tail ${partition! + 1}`);
+  member.conditions.add(`no tail ${partition! + 1}`);
   assert.equal(member.state, "ready");
   const placement = { move: { ...grouped.catalogue.moves.get("b")!, partition: undefined } };
   const catalogue = grouped.catalogue.withPlacement("b", placement);
@@ -392,9 +393,9 @@ test("rule M2: a block is acknowledged only if its rows are stored for this move
   member.merged = "later";
   assert.equal(member.receive(), false);
   member.merged = "stored";
-  member.facts.add("rejects");
+  member.conditions.add("rejects");
   assert.equal(member.receive(), false);
-  member.facts.clear();
+  member.conditions.clear();
   member.layout = moving({ bucket: "d", first: member.layout });
   assert.equal(member.receive(sink), false);
   member.adopt(member.layout);
@@ -402,10 +403,10 @@ test("rule M2: a block is acknowledged only if its rows are stored for this move
 });
 
 test("rule M2: a full member cancels the move if a feed or a new kind needs its present row", () => {
-  const cases = [{ fact: "feed" }, { change: { kind: "linearizable" } }] as const;
+  const cases = [{ condition: "feed" }, { change: { kind: "linearizable" } }] as const;
   for (const each of cases) {
     const member = new Member({ bucket: "d", ...each }).send();
-    if ("fact" in each) member.facts.add(each.fact);
+    if ("condition" in each) member.conditions.add(each.condition);
     assert.equal(member.receive(), true);
     member.merged = "full";
     assert.equal(member.receive(), false);
@@ -435,17 +436,21 @@ test("rule M18: a live key cancels a declaration, unless its tombstone follows s
 });
 
 test("rule M16: a member names the absent ones only if none of them can have a chosen write", () => {
-  const absentOf = (options: MoveOptions, rows: Uint8Array[], fact = ""): readonly string[] => {
+  const absentOf = (
+    options: MoveOptions,
+    rows: Uint8Array[],
+    condition = "",
+  ): readonly string[] => {
     const member = new Member(options, rows).send();
     member.down.add("a");
-    member.facts.add(fact);
+    member.conditions.add(condition);
     assert.ok(member.state);
     return member.report!.absent;
   };
   assert.deepEqual(absentOf({}, []), ["a"]);
   assert.deepEqual(absentOf({}, [TOMBSTONE]), []);
   assert.deepEqual(absentOf({ bucket: "d" }, []), []);
-  for (const fact of ["hints", "needs all"]) assert.deepEqual(absentOf({}, [], fact), []);
+  for (const condition of ["hints", "needs all"]) assert.deepEqual(absentOf({}, [], condition), []);
 });
 
 test("rule M17: each fence waits for a term in every log that an absent member shares", () => {

@@ -616,6 +616,14 @@ test("tenants take turns, and the jobs of each start in their order", async () =
   assert.match((await values(300)).join(""), /^(a3b3a2b2a1b1|b3a3b2a2b1a1)$/);
 });
 
+test("tenants take turns although the backlog of each is longer than a page", async () => {
+  const { enqueue, work, values } = await start();
+  for (const tenant of "abc") for (const at of numbers(40)) await enqueue(tenant, {}, [tenant, at]);
+  work(undefined, { concurrency: 1 });
+  const order = (await values(5_000)).join("");
+  assert.equal(order, order.slice(0, 3).repeat(40));
+});
+
 test("a worker does not start a key again while its earlier handler runs", async () => {
   const { db, finish, enqueue, work, values, held, returns } = await start();
   work(held);
