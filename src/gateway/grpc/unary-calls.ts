@@ -1,6 +1,6 @@
 /**
  * Serves unary gRPC calls directly on their HTTP/2 streams, because Connect's layers cost several
- * times as much as a get. Both paths must look alike, so the errors and their order are Connect's.
+ * times as much as a get. Both paths must agree, so the errors and their order are Connect's.
  */
 import type { IncomingHttpHeaders as Fields, ServerHttp2Stream as Stream } from "node:http2";
 import { create, type DescMethod, type DescService, type Message } from "@bufbuild/protobuf";
@@ -73,17 +73,23 @@ export class UnaryCalls implements Routes {
     const header = (name: string): string | null => headers[name]?.toString() ?? null;
     const accepted = header("grpc-accept-encoding");
     const encoding = protocol.compressionNegotiate(ENCODINGS, null, accepted, "").response;
-    const respond = (trailers: Fields, frame?: Uint8Array): void => {
+    const respond = (status: Fields, frame?: Uint8Array): void => {
       if (stream.closed || stream.destroyed) return;
       const head = { "content-type": grpc.contentTypeProto, "grpc-encoding": encoding?.name };
-      stream.respond(head, { waitForTrailers: true });
-      stream.end(frame).on("wantTrailers", () => {
-        stream.sendTrailers(trailers);
+      if (frame === undefined) {
+        // A client retries a call by itself only if no headers have preceded its status.
+        stream.respond({ ...head, ...status }, { endStream: true });
         // After an early error, this tells the client to stop sending its request.
         if (!stream.readableEnded) setImmediate(() => stream.close());
-      });
-      lease.add(RESPONSE_COPIES * (frame?.length ?? 0));
+        return;
+      }
+      stream.respond(head, { waitForTrailers: true });
+      stream.end(frame).on("wantTrailers", () => stream.sendTrailers(status));
+      lease.add(RESPONSE_COPIES * frame.length);
     };
+    // A closed stream stays in memory until a full garbage collection. So would everything that its
+    // listeners refer to, and each young collection would have to copy that.
+    stream.on("close", () => stream.removeAllListeners());
     stream.on("data", (chunk: Buffer) => lease.add(chunk.length));
     readRequest(stream, codecs, limits.messageBytesMax)
       .then(async (request) => {

@@ -38,6 +38,8 @@ const MESSAGE_BYTES_MAX = 3_000_000;
 const LARGE = Buffer.alloc(2_000_000, "large");
 const TOKENS = { root: ["read *", "write *", "admin"], reader: ["read *"], slow: ["read *"] };
 const SECRETS = new Map(Object.keys(TOKENS).map((name) => [name, generateToken(name)]));
+const STATUS_FIELD = /^grpc-(?:status|message|retry)/;
+const named = (fields: object) => Object.fromEntries(Object.entries(fields));
 const bearer = (name: string) => ({ authorization: `Bearer ${SECRETS.get(name)}` });
 
 function framed(message: Uint8Array | readonly number[], flags = 0, length = message.length) {
@@ -91,15 +93,21 @@ async function start(t: TestContext) {
     write(body);
     return stream.on("error", () => {});
   };
-  /** Returns all that a client can observe, except for the date. */
+  /** Returns all that a client can observe, except for the date and the frame of the status. */
   const send = async (call: Call, route = "") => {
     const stream = open(call, route);
     const chunks: Buffer[] = [];
     let [head, trailers]: Record<string, unknown>[] = [];
-    stream.on("response", (fields) => (head = { ...fields, date: typeof fields.date }));
-    stream.on("trailers", (fields) => (trailers = { ...fields }));
+    stream.on("response", (fields) => (head = { ...named(fields), date: typeof fields.date }));
+    stream.on("trailers", (fields) => (trailers = named(fields)));
     stream.on("data", (chunk: Buffer) => chunks.push(chunk));
     await new Promise((resolve) => stream.on("close", resolve));
+    if (head?.["grpc-status"] !== undefined) {
+      const isOfStatus = ([name]: [string, unknown]): boolean => STATUS_FIELD.test(name);
+      const fields = Object.entries(head);
+      trailers = Object.fromEntries(fields.filter(isOfStatus));
+      head = Object.fromEntries(fields.filter((field) => !isOfStatus(field)));
+    }
     const status = trailers && Number(trailers["grpc-status"]);
     return { head, trailers, status, body: Buffer.concat(chunks), reset: stream.rstCode };
   };
@@ -355,5 +363,29 @@ test("grpc unary: grpc-js gets values and errors, with and without compression",
     } finally {
       client.close();
     }
+  }
+});
+
+test("grpc unary: grpc-js retries a call as its policy says", async (t) => {
+  const { gateway } = await start(t);
+  const retryPolicy = {
+    maxAttempts: 5,
+    initialBackoff: "0.01s",
+    maxBackoff: "0.01s",
+    backoffMultiplier: 1,
+    retryableStatusCodes: ["RESOURCE_EXHAUSTED"],
+  };
+  const methodConfig = [{ name: [{ service: "gramme.v1.KV" }], retryPolicy }];
+  const options = { "grpc.service_config": JSON.stringify({ methodConfig }) };
+  const client = new Client(gateway.address, credentials.createInsecure(), options);
+  t.after(() => client.close());
+  const same = (bytes: Buffer): Buffer => bytes;
+  // The token allows one call a second, so only a retry after the stated pause can succeed.
+  for (let call = 0; call < 3; call++) {
+    const error = await new Promise((resolve) => {
+      const metadata = Metadata.fromHttp2Headers(bearer("slow"));
+      client.makeUnaryRequest(GET, same, same, Buffer.from(getOf("small")), metadata, resolve);
+    });
+    assert.equal(error, null);
   }
 });
