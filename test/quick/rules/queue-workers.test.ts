@@ -546,6 +546,35 @@ test("a worker gives a job back if it cannot decode the value that was merged", 
   assert.deepEqual([await values(100), started[0]!.attempt], [["new"], 1]);
 });
 
+test("rule Q12: a merged value that no worker can decode does not wait for a refund", async (t) => {
+  const { queue, enqueue, work, values, list } = await start();
+  await enqueue("old");
+  beforeStep(t, '"running"', () => queue.enqueue(KEY, "new"));
+  work(undefined, { undecodableMs: 1_000, onFinalFailure: () => {} }, OLD_CODEC);
+  assert.deepEqual([await values(3_000), (await list("dead")).length], [[], 1]);
+});
+
+test("rule Q1: a job that a closing store has given back is not merged with a later one", async () => {
+  const { finish, enqueue, work, values } = await start();
+  const { db } = work(never);
+  await enqueue("first").then(() => values());
+  await finish(db.close());
+  await enqueue("second");
+  work();
+  assert.deepEqual(await values(), ["first", "first", "second"]);
+});
+
+test("rule Q7: a retry waits for its place in the list, although it has an entry", async () => {
+  const { db, finish, enqueue, work, values, held, returns } = await start(1);
+  for (const value of ["a", "b"]) await enqueue(value, {}, ["ada", value]);
+  const retry = { state: "delayed", at: 1, isStarted: true } as const;
+  await finish(storeJobs(db, "jobs", [[["ada", "b"], retry]]));
+  work(held);
+  assert.deepEqual(await values(), ["a"]);
+  returns[0]!();
+  assert.equal((await values()).length, 2);
+});
+
 for (const how of ["canceled", "deleted", "claimed by another worker"]) {
   test(`rule Q3: a merged job does not start if it was ${how} after its claim`, async (t) => {
     const { time, db, queue, enqueue, work, values, keys } = await start();
