@@ -10,6 +10,7 @@
  * The gets of the first run are unconfirmed, so a former leader can answer them with old values.
  */
 import { assert } from "../../core/base/assert.ts";
+import { copyTransient } from "../../core/base/bytes.ts";
 import { valuesOf } from "../../core/model/crdt/part.ts";
 import {
   ABSENT_VERSION,
@@ -79,7 +80,7 @@ export class TransactionAttempt {
   readonly #options: ReadWriteOptions;
   readonly #budget: TimeBudget;
   readonly #known: Conflict | undefined;
-  readonly #reads: Map<Key, Promise<KeyRead>> = new Map();
+  readonly #reads: Map<Key, KeyRead | Promise<KeyRead>> = new Map();
   /** The versions that unconfirmed gets have returned. */
   readonly #unconfirmed: Map<Key, KeyVersion> = new Map();
   /** A key that was read in two versions has two checks, of which one must fail. */
@@ -254,7 +255,7 @@ export class TransactionAttempt {
   /** It supersedes the earlier writes of the key, unless an undefined `ttlMs` keeps their TTL. */
   put(key: Key, encoded: Uint8Array, ttlMs: number | undefined): void {
     // The callback may reuse its bytes before the commit.
-    const value = encoded.slice();
+    const value = copyTransient(encoded);
     const earlier = ttlMs === undefined ? this.#itemsOf(key) : [];
     const items = [...earlier, commandItem(key, callOf(REPLACE_SIGNATURE, { value, ttlMs }))];
     this.#write(key, { items, values: [value] });
@@ -282,8 +283,10 @@ export class TransactionAttempt {
 
   addCheck(check: AtomicCheck): void {
     const { key, bounds, index, version } = check;
-    // Most checks are of one key, and `JSON.stringify` is slow.
-    const id = bounds || index ? JSON.stringify(check) : formatVersion(version) + key;
+    const first = this.#checks.get(key);
+    // Most checks are the only one of their key, and `JSON.stringify` is slow.
+    const isOfKey = !bounds && !index && (!first || isSameVersion(first.version, version));
+    const id = isOfKey ? key : JSON.stringify([key, version, bounds, index]);
     this.#checks.set(id, check);
   }
 
@@ -333,20 +336,34 @@ export class TransactionAttempt {
     this.#writes.set(key, writes);
   }
 
-  #read(key: Key): Promise<KeyRead> {
+  #read(key: Key): KeyRead | Promise<KeyRead> {
     let read = this.#reads.get(key);
     if (read !== undefined) return read;
-    read = this.#request({}, async (options) => {
-      let current =
-        this.#known?.get(key) ?? (await this.#get(key, options, this.#skipsConfirmations));
-      // Rule L48: No check covers a get that the callback has not awaited.
-      if (this.#hasEnded && this.#unconfirmed.delete(key)) current = await this.#get(key, options);
-      const check = { key, version: current.version };
-      if (current.values.length > 0) this.#valueChecks.push(check);
-      this.addCheck(check);
-      return current;
-    });
+    const { scope, declaration } = this.refOf(key);
+    // Such a get cannot fail, so it needs none of the promises of a request.
+    const isReady =
+      !this.#known && this.#declarations.length === 0 && declaration?.isVerified !== false;
+    const found =
+      isReady && outsideCallback(() => readLocally({ scope, declaration, key }, this.#options));
+    read = found
+      ? this.#checked(key, { values: [found.value], version: found.version })
+      : this.#request({}, async (options) => {
+          let current =
+            this.#known?.get(key) ?? (await this.#get(key, options, this.#skipsConfirmations));
+          // Rule L48: No check covers a get that the callback has not awaited.
+          if (this.#hasEnded && this.#unconfirmed.delete(key)) {
+            current = await this.#get(key, options);
+          }
+          return this.#checked(key, current);
+        });
     this.#reads.set(key, read);
+    return read;
+  }
+
+  #checked(key: Key, read: KeyRead): KeyRead {
+    const check = { key, version: read.version };
+    if (read.values.length > 0) this.#valueChecks.push(check);
+    this.addCheck(check);
     return read;
   }
 

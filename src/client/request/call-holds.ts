@@ -17,8 +17,9 @@ export class CallHolds {
    * Returns what a call of this bucket must wait for, and counts a wait for the whole bucket.
    * Without `key`, the call may use any key of the bucket.
    */
-  waitOf(bucket: string, key = `${bucket}/`): Promise<void> | undefined {
-    const [ofBucket, ofKey] = [this.pending.get(bucket), this.pending.get(key)];
+  waitOf(bucket: string, key?: string): Promise<void> | undefined {
+    if (this.pending.size === 0) return undefined;
+    const [ofBucket, ofKey] = [this.pending.get(bucket), this.pending.get(key ?? `${bucket}/`)];
     if (ofBucket) this.heldCounts.set(bucket, (this.heldCounts.get(bucket) ?? 0) + 1);
     return ofBucket && ofKey ? ofBucket.then(() => ofKey) : (ofBucket ?? ofKey);
   }

@@ -132,8 +132,11 @@ export function commandItem(key: Key, body: CommandCall): AtomicItem {
 
 /** Returns all keys and range prefixes that the batch names, with repetitions. */
 export function batchKeysOf({ checks, items, preview, claim }: AtomicBatch): Key[] {
-  const keys = [...items, ...(preview ? [preview] : []), ...checks].map(({ key }) => key);
-  return claim === undefined ? keys : [...keys, ...claim];
+  const keys: Key[] = [];
+  for (const { key } of items) keys.push(key);
+  if (preview !== undefined) keys.push(preview.key);
+  for (const { key } of checks) keys.push(key);
+  return claim === undefined ? keys : keys.concat(claim);
 }
 
 /** Returns the items that take effect if the batch succeeds. */

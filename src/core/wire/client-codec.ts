@@ -1,14 +1,14 @@
 /**
- * The messages of `message-codec.ts` that clients also use. They have their own module, so that a
- * client does not load the codecs of the protocols between nodes.
+ * The part of `message-codec.ts` that clients also use. It has its own module, so that a client
+ * does not load the codecs that only nodes need.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutResponse } from "../cluster/rebalance/messages.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { readName } from "../codec/field-codec.ts";
 import type { ForwardRequest, ForwardResponse } from "../protocol/messages.ts";
-import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
-import { readOutcome, writeOutcome } from "../protocol/outcome-codec.ts";
+import { readLayout } from "../protocol/layout-codec.ts";
+import { readOutcome } from "../protocol/outcome-codec.ts";
 import { hasTransactionTiming, NO_WAITS, type RequestTiming } from "../protocol/request-timing.ts";
 import { writeRequest } from "./request-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
@@ -41,14 +41,6 @@ export function encodeClientRequest(writer: ByteWriter, message: ForwardRequest)
   endFrame(writer, frame);
 }
 
-export function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): void {
-  const frame = beginFrame(writer, FRAME_KIND.clientResponse);
-  writer.u64(message.id);
-  writeOutcome(writer, message.outcome);
-  if (message.timing !== undefined) writeTiming(writer, message.timing);
-  endFrame(writer, frame);
-}
-
 function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
   const id = reader.u64();
   const outcome = readOutcome(reader);
@@ -56,21 +48,6 @@ function decodeClientResponse(reader: ByteReader): ForwardResponse | undefined {
   return outcome !== undefined && reader.finished
     ? { kind: "forward-response", id, outcome, timing }
     : undefined;
-}
-
-function writeTiming(writer: ByteWriter, timing: RequestTiming): void {
-  const { queueMs, scriptMs, diskMs, replicaMs, forwardMs, replicas } = timing;
-  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) writeMs(writer, ms);
-  writer.u8(replicas.length);
-  for (const replica of replicas) writer.binary(replica);
-  if (!hasTransactionTiming(timing)) return;
-  writer.varint(timing.scopes);
-  writeMs(writer, timing.prepareMs);
-  writeMs(writer, timing.holdMs);
-}
-
-function writeMs(writer: ByteWriter, ms: number): void {
-  writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
 }
 
 function readTiming(reader: ByteReader): RequestTiming {
@@ -91,13 +68,6 @@ function readTiming(reader: ByteReader): RequestTiming {
 
 export function encodeLayoutRequest(writer: ByteWriter): void {
   endFrame(writer, beginFrame(writer, FRAME_KIND.layoutRequest));
-}
-
-export function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void {
-  const kind = message.isProvisional ? FRAME_KIND.provisionalLayout : FRAME_KIND.layoutResponse;
-  const frame = beginFrame(writer, kind);
-  writeLayout(writer, message.layout);
-  endFrame(writer, frame);
 }
 
 function decodeLayoutResponse(

@@ -36,6 +36,7 @@ import { readKey, writeKey } from "../codec/key-codec.ts";
 import {
   type AckBatch,
   type RequestBatch,
+  type ForwardResponse,
   type ReadResponse,
   type ReadMessage,
   type WriteMessage,
@@ -55,13 +56,11 @@ import {
   writeMoreRows,
 } from "./batch-codec.ts";
 import { decodeClientRequest } from "./request-decoder.ts";
-import {
-  decodeResponse,
-  encodeClientRequest,
-  encodeClientResponse,
-  encodeLayoutRequest,
-  encodeLayoutResponse,
-} from "./client-codec.ts";
+import { decodeResponse, encodeClientRequest, encodeLayoutRequest } from "./client-codec.ts";
+import type { LayoutResponse } from "../cluster/rebalance/messages.ts";
+import { writeLayout } from "../protocol/layout-codec.ts";
+import { writeOutcome } from "../protocol/outcome-codec.ts";
+import { hasTransactionTiming, type RequestTiming } from "../protocol/request-timing.ts";
 import { FRAME_KIND, beginFrame, endFrame, encodeFrame } from "./frame.ts";
 import type { JournalMessage } from "../journal/messages.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
@@ -267,4 +266,34 @@ function decodeReadResponse(reader: ByteReader): ReadResponse | undefined {
   const record = readRest(reader);
   if (!reader.finished || flags > READ_FLAG_CHUNKS) return undefined;
   return { kind: "read-response", id, record, hasChunks: flags === READ_FLAG_CHUNKS };
+}
+
+function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): void {
+  const frame = beginFrame(writer, FRAME_KIND.clientResponse);
+  writer.u64(message.id);
+  writeOutcome(writer, message.outcome);
+  if (message.timing !== undefined) writeTiming(writer, message.timing);
+  endFrame(writer, frame);
+}
+
+function writeTiming(writer: ByteWriter, timing: RequestTiming): void {
+  const { queueMs, scriptMs, diskMs, replicaMs, forwardMs, replicas } = timing;
+  for (const ms of [queueMs, scriptMs, diskMs, replicaMs, forwardMs]) writeMs(writer, ms);
+  writer.u8(replicas.length);
+  for (const replica of replicas) writer.binary(replica);
+  if (!hasTransactionTiming(timing)) return;
+  writer.varint(timing.scopes);
+  writeMs(writer, timing.prepareMs);
+  writeMs(writer, timing.holdMs);
+}
+
+function writeMs(writer: ByteWriter, ms: number): void {
+  writer.u32(Math.min(Math.round(ms * 1_000), 0xffff_ffff));
+}
+
+function encodeLayoutResponse(writer: ByteWriter, message: LayoutResponse): void {
+  const kind = message.isProvisional ? FRAME_KIND.provisionalLayout : FRAME_KIND.layoutResponse;
+  const frame = beginFrame(writer, kind);
+  writeLayout(writer, message.layout);
+  endFrame(writer, frame);
 }
