@@ -171,14 +171,8 @@ function stringify(value: unknown): Uint8Array {
     throw new CodecRejection("JSON cannot represent a big integer or a cycle", RICH_REMEDY);
   }
   // The result is undefined for undefined, functions and symbols, despite its declared type.
-  if (written !== undefined) return utf8Of(written);
+  if (written !== undefined) return ENCODER.encode(written);
   throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
-}
-
-function utf8Of(text: string): Uint8Array {
-  // ASCII text fits these bytes, which cost much less than the new buffer of `encode`.
-  const ascii = allocTransient(text.length);
-  return ENCODER.encodeInto(text, ascii).read === text.length ? ascii : ENCODER.encode(text);
 }
 
 function parseStored(stored: Uint8Array): unknown {
@@ -240,7 +234,10 @@ export const JSON_OR_TEXT: Codec<unknown> = {
   encode: (value) => {
     const isText =
       typeof value === "string" && !LONE_SURROGATE.test(value) && tryParse(value) === NOT_JSON;
-    return isText ? utf8Of(value) : PLAIN.encode(value);
+    if (!isText) return PLAIN.encode(value);
+    // ASCII text fits these bytes, which cost much less than the new buffer of `encode`.
+    const ascii = allocTransient(value.length);
+    return ENCODER.encodeInto(value, ascii).read === value.length ? ascii : ENCODER.encode(value);
   },
   decode: (stored) => {
     const written = textOf(stored);
