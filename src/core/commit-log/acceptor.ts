@@ -184,7 +184,7 @@ export class LogAcceptor {
   }
 
   #onFull(partition: number): "full" {
-    // Rule L55: The rows may have a part of the entry.
+    // Rule L55: The rows may have changes that the log does not show as merged.
     this.#store.log(partition).isExact = false;
     return "full";
   }
@@ -210,6 +210,7 @@ export class LogAcceptor {
       }
       while (from < end) {
         const to = Math.min(from + size, end);
+        const { skippedChanges } = this.#rows;
         this.isMerging = true;
         const isStored = planned
           ? this.#rows.storeChosen(
@@ -219,6 +220,8 @@ export class LogAcceptor {
             )
           : this.#rows.mergeChosen(partition, partOf(entry.rows, from, to), canUseReserve);
         this.isMerging = false;
+        // Rule L55: The read error may pass, and the row would then have its old value.
+        this.#store.log(partition).isExact &&= this.#rows.skippedChanges === skippedChanges;
         if (!isStored) return false;
         if ((from = to) < end) yield size;
       }
@@ -269,7 +272,7 @@ export class LogAcceptor {
       this.#store.skippedAt = now;
     }
     const next = { ballot, sequence, entry, previous };
-    if (!this.#store.accept(partition, next, canUseReserve, done)) return "full";
+    if (!this.#store.accept(partition, next, canUseReserve, done)) return this.#onFull(partition);
     this.#store.log(partition).acceptedAt = now;
     this.#onStored(now, partition, isNext ? entry.rows : [...previous.rows, ...entry.rows]);
     return undefined;

@@ -17,6 +17,7 @@ import {
   type TestScope,
   transactionCluster,
 } from "../../support/scenarios/transaction-cluster.ts";
+import { LogStore } from "#src/core/commit-log/log-store.ts";
 import type { LogMessage } from "#src/core/commit-log/messages.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { Replica } from "#src/core/replica/replica.ts";
@@ -343,6 +344,35 @@ test("rule L55: a follower that has merged only a part of an entry answers no ge
   forwarded.release();
   assert.equal(put(first, "4"), "ok");
   check();
+});
+
+test("rule L55: a follower answers no get after it has merged an entry and refused the next", (t) => {
+  const { first, third, start, hold, check } = withFollower();
+  const late = hold({ to: third, kind: "log-confirmed" });
+  const open = start(third, getOf(KEY), 5);
+  start(first, { kind: "put", key: KEY, value: "2" }, 10);
+  const accepts = hold({ to: third, kind: "log-accept" });
+  start(first, { kind: "put", key: KEY, value: "3" }, 5);
+  const full = t.mock.method(LogStore.prototype, "accept", () => false);
+  accepts.release();
+  full.mock.restore();
+  const forwarded = hold({ kind: "forward-request" });
+  // The rows have the value "2", but the log would give it the fencing token of the value "1".
+  late.release();
+  assert.deepEqual([open.entry, forwarded.messages.length], [undefined, 1]);
+  forwarded.release();
+  check();
+});
+
+test("rule L55: a follower compares its root again after a row was unreadable in a merge", (t) => {
+  const { sim, first, third, put, hold, read } = withFollower();
+  hold(...REPAIRS);
+  const replica = sim.node(third).inspect((node) => node.subsystems.replica);
+  const unreadable = t.mock.method(replica, "mergeChosen", () => ++replica.skippedChanges > 0);
+  assert.equal(put(first, "2"), "ok");
+  sim.runFor(IDLE_MS);
+  unreadable.mock.restore();
+  assert.deepEqual(read(), [["2"], first]);
 });
 
 test("rule L55: a follower with a damaged row answers no get of any key", () => {
