@@ -79,7 +79,7 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     if (isRecorded && isStandard) publishCommands(results, own);
   },
   async baseline() {
-    const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 1) };
+    const own = { rounds: flag("rounds", 9), seconds: flag("seconds", 3) };
     const baseline = values.baseline ?? fail("this benchmark needs --baseline");
     console.log(await benchBaseline(select(chosen, Object.keys(LOADS)), baseline, own));
   },
