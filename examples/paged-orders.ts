@@ -4,7 +4,7 @@
  *     ["ada", "order", 17]             the order
  *     ["ada", "status", "open", 17]    its index entry, which holds a copy
  *
- * Both keys start with the customer, so one transaction can write them together.
+ * Both keys start with the customer, so their transaction needs only one commit.
  */
 import { json, open } from "gramme";
 

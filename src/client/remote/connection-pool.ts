@@ -403,7 +403,6 @@ function mostResponsive(connections: readonly (Connection | undefined)[]): Conne
   return ready.find((each) => !each!.isSilent) ?? ready[0];
 }
 
-/** A client does not know the default R of the nodes, and assumes that it is above one. */
 /**
  * The gets of a group take turns among its replicas, because one leader would bound their rate. A
  * get that returns a version goes to the leader, which also has the writes that are in flight.
@@ -415,6 +414,7 @@ function isSpread(layout: Layout, request: ClientRequest): boolean {
   return catalogue.rulesOf(key).isLinearizable && partitioner.groupPartitionOf(key) !== undefined;
 }
 
+/** A client does not know the default R of the nodes, and assumes that it is above one. */
 function runsOnCoordinator(layout: Layout, request: ClientRequest): boolean {
   if (isSpread(layout, request)) return false;
   const { catalogue } = layout;

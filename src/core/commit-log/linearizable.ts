@@ -1,6 +1,6 @@
 /**
- * Coordinates every request to a linearizable bucket. It runs the same plans as a Dynamo bucket, on
- * the leader of the partition's commit log. See `commit-logs.ts`.
+ * Coordinates a request to a linearizable bucket on the leader of the partition's commit log. It
+ * runs the same plans as a Dynamo bucket. See `commit-logs.ts`.
  *
  *     1. wait for a term ──▶ 2. prepare ──▶ 3. plan ──changes──▶ 4. propose ──chosen──▶ 5. respond
  *              ▲                              └─ no changes ───▶ confirm the term ────▶ respond

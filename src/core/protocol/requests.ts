@@ -131,9 +131,10 @@ function dependsOnState({ operation, context }: ClientRequest): boolean {
 }
 
 /**
- * Whether the request runs on the key's first responsive replica. In a Dynamo bucket, any replica
- * can run a get or a put. The writes that depend on the key's state meet on one replica, so that
- * they see each other while no node fails. So do the requests of the Redis port and of a group.
+ * Whether the request runs on the key's first responsive replica, unless a follower answers it. In
+ * a Dynamo bucket, any replica can run a get or a put. The writes that depend on the key's state
+ * meet on one replica, so that they see each other while no node fails. So do the requests of the
+ * Redis port and of a group.
  */
 export function needsCoordinator(
   layout: Layout,

@@ -53,7 +53,7 @@ export interface BucketSettings {
   /** The conflict rule of a Dynamo bucket. The default is `newest`. */
   readonly conflicts?: ConflictRule;
   /**
-   * The buckets of a group share one partition, so a transaction can cover any of their keys. With
+   * The buckets of a group share one partition, so their transactions need only one commit. With
    * false, the bucket is sharded. That is the default, except that the bucket `dbN` is in the group
    * `dbN`. A change moves the existing keys.
    */

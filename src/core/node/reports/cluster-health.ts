@@ -365,7 +365,7 @@ class Assessment {
     this.#add("keys-damaged", "", nodes, message, 0);
   }
 
-  /** Any replica may read a Dynamo key, but only the leader reads a linearizable one. */
+  /** Any replica may read a Dynamo key, but the read of a linearizable one needs the leader. */
   #isReadable({ partition, headerHash, ids, quorums }: DamagedKey): boolean {
     const layout = this.#layout;
     const { all, reads, votes, links } = this.#replicas;

@@ -1163,7 +1163,7 @@ export type Change = Message<"gramme.v1.Change"> & {
   tuple: KeyPart[];
 
   /**
-   * False if the next change belongs to the same transaction.
+   * False if the next change belongs to the same transaction, and to the same slot or group.
    *
    * @generated from field: bool ends_write = 6;
    */
