@@ -167,9 +167,13 @@ test("top: a slow request names the replica or the script that has delayed it", 
     assert.deepEqual([node, spent[0]!.cause, spent[0]!.nodes], ["n0", "replica", ["n2"]]);
   });
 
+  // The first put of a partition also waits for an election, which no single node may end.
+  await linearizable.put("{lock}first", "v");
   await linearizable.put("lock", "v");
-  const [lock] = await slowRequestsOf("lock");
-  assert.ok(lock!.spent.some(({ cause, nodes: names }) => cause === "replica" && names.length > 0));
+  // The client resends a late put, and the resent one may get a stored reply without any wait.
+  const waits = (await slowRequestsOf("lock")).flatMap(({ spent }) => spent);
+  const isNamed = waits.some(({ cause, nodes: names }) => cause === "replica" && names.length > 0);
+  assert.ok(isNamed, JSON.stringify(waits));
 
   const script = "redis.call('GET', KEYS[1]) for i = 1, 1e6 do end";
   await redis.eval(script, 1, "scripted");
