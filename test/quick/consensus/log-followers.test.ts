@@ -132,6 +132,18 @@ test("a get goes to the leader if its barrier is late, and so does the next one"
   check();
 });
 
+test("after a failed barrier, gets wait for no other, and the next comparison has a pause", () => {
+  const { sim, third, start, hold, check } = withFollower();
+  const late = hold({ to: third, kind: "log-confirmed" });
+  start(third, getOf(KEY), 55);
+  const gets = [1, 2, 3].map(() => start(third, getOf(KEY), 10).entry?.status);
+  assert.deepEqual([gets, late.messages.length], [["ok", "ok", "ok"], 1]);
+  sim.runFor(100);
+  start(third, getOf(KEY), 10);
+  assert.equal(late.messages.length, 2);
+  check();
+});
+
 test("a get does not wait for a barrier once the leader has crashed", () => {
   const { sim, first, third, startGet, hold, check } = withFollower();
   hold({ from: first, kind: "log-confirmed" });

@@ -373,7 +373,12 @@ for (const nodes of [1, 3]) {
     const cluster = batchCluster({ nodes, replicas: nodes });
     const { sim, startBatch, startPut, resultOf, batch, absent, current, replace } = cluster;
     const items = [replace("z", "1")];
-    for (const write of [() => startPut("z", "2"), () => startBatch({ items })]) {
+    const writes = [
+      () => startPut("z", "2"),
+      () => startBatch({ items }),
+      () => startBatch({ items: [replace("y", "1"), ...items] }),
+    ];
+    for (const write of writes) {
       const checks = [current("z")];
       batch({ checks: [absent("z")], items, turn: TURN });
       const other = write();
