@@ -69,6 +69,8 @@ export default {
   vite: {
     // The search index is large, but a browser loads it only for a search.
     build: { chunkSizeWarningLimit: 2_000 },
+    // Vite would otherwise choose the imports of Vue's dependencies by the project's own packages.
+    ssr: { noExternal: true },
     // The pages are outside site/, so they would not find Vue by themselves.
     resolve: {
       alias: [{ find: /^vue(\/server-renderer)?$/, replacement: `${vue}$1` }],
