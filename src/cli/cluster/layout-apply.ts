@@ -43,6 +43,8 @@ const FAST_POLL_INTERVAL_MS = 20;
 const COMMAND_TIMEOUT_MS = 10_000;
 const ATTEMPTS_MAX = 5;
 const RETRY_DELAY_MS = 500;
+/** Each declaration of a bucket starts an epoch, so applications can outdate many plans. */
+const REPLAN_MS = 60_000;
 /** Long enough for restarting nodes to return. */
 const NO_RESPONSE_TIMEOUT_MS = 10_000;
 /** No change has this ID, so the node rejects it even if one has started meanwhile. */
@@ -53,7 +55,8 @@ export async function applyLayout(
   flags: ApplyFlags,
   timeoutMs: number,
 ): Promise<void> {
-  for (let attempts = 1; ; attempts++) {
+  const replansUntil = performance.now() + REPLAN_MS;
+  for (let attempts = 1, failures = 0; ; attempts++) {
     const view = await ClusterLayoutView.fetch(client, timeoutMs);
     const { layout } = view;
     const { clusterId, epoch: baseEpoch } = layout;
@@ -91,12 +94,12 @@ export async function applyLayout(
       return watchChange(client, flags, response.epoch, timeoutMs, isApplied);
     }
     // A cluster that has just started needs a moment before it can commit a change.
-    if (response.kind === "unavailable" && attempts < ATTEMPTS_MAX) {
+    if (response.kind === "unavailable" && ++failures < ATTEMPTS_MAX) {
       await sleep(RETRY_DELAY_MS);
       continue;
     }
     if (response.kind !== "outdated") throw failureOf(response, view);
-    if (flags.epoch !== undefined || attempts >= ATTEMPTS_MAX) {
+    if (flags.epoch !== undefined || performance.now() >= replansUntil) {
       throw staleEpochError(baseEpoch, response.epoch);
     }
   }
