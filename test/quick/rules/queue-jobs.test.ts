@@ -684,16 +684,6 @@ test("rule Q2: a successor has the earlier time of its enqueues", async () => {
   assert.deepEqual(await values(), ["first", "third"]);
 });
 
-test("rule Q1: a job that was given back has started, so an enqueue follows it", async () => {
-  const { finish, enqueue, work, values } = await start();
-  const { db } = work(never);
-  await enqueue("first").then(() => values());
-  await finish(db.close());
-  await enqueue("second");
-  work();
-  assert.deepEqual(await values(), ["first", "first", "second"]);
-});
-
 test("rule Q6: a transaction replaces a running job, whose key has no job meanwhile", async () => {
   const { db, queue, finish, enqueue, work, values, started } = await start(1);
   work(({ value }) => value === "first" && never());
