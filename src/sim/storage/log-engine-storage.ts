@@ -150,6 +150,8 @@ export class LogEngineStorage implements SimulatedStorage {
   #tokens: Map<number, number> = new Map();
   #lastNumber = 0;
   #completed: Completed[] = [];
+  /** The damaged rows that the engine has reported, and that the node has not taken yet. */
+  #damaged: RowAddress[] = [];
   #isDraining = false;
   #leaseEnd = 0;
   #leaseLeft = Infinity;
@@ -278,7 +280,7 @@ export class LogEngineStorage implements SimulatedStorage {
   }
 
   takeDamaged(): readonly RowAddress[] {
-    return this.#current!.engine.takeDamaged();
+    return [...this.#damaged.splice(0), ...this.#current!.engine.takeDamaged()];
   }
 
   get hasLostKeys(): boolean {
@@ -302,7 +304,14 @@ export class LogEngineStorage implements SimulatedStorage {
   }
 
   tree(partition: number): MerkleTree {
-    return this.#current!.engine.tree(partition);
+    const { engine } = this.#current!;
+    // A scan, a compaction or the scrub finds damaged rows without a call of `get`. The tree leaves
+    // those rows out, so the ledger must learn of them before a checker compares the two.
+    for (const row of engine.takeDamaged()) {
+      this.get(row.partition, row.key);
+      this.#damaged.push(row);
+    }
+    return engine.tree(partition);
   }
 
   hasDamagedRows(partition: number, bucket?: string): boolean {
@@ -574,6 +583,7 @@ export class LogEngineStorage implements SimulatedStorage {
   }
 
   #resetProcessState(): void {
+    this.#damaged = [];
     this.#state = "closed";
     this.#bootId++;
     this.#current = undefined;

@@ -62,7 +62,8 @@ class EffectiveDeletesChecker extends BaseChecker {
         }
       },
       onReceive: (from, to, message) => this.#onReceive(from, to, message),
-      onCrash: (node) => {
+      // A node starts without connections, whether it has crashed or was stopped.
+      onRestart: (node) => {
         for (const peer of run.nodes) this.#disconnect(linkOf(node, peer));
       },
     });
