@@ -1,11 +1,11 @@
 /** A process that loads the instrumented code once, and then runs one test for each message. */
-import { register } from "node:module";
+import { registerHooks } from "node:module";
 import { collected } from "./collected-tests.ts";
-import type { Modules } from "./loader.ts";
 import { NO_MUTANT, Probes } from "./probes.ts";
 
 export interface Setup {
-  readonly modules: Modules;
+  /** The code of each instrumented module, by its URL. */
+  readonly modules: Readonly<Record<string, string>>;
   /** The URLs of the test files. */
   readonly files: readonly string[];
 }
@@ -28,13 +28,26 @@ export interface TrialResult {
   readonly invalid: readonly number[];
 }
 
+/** This module replaces `node:test`. */
+const COLLECTOR = new URL("collected-tests.js", import.meta.url).href;
+
 process.on("message", (message: Setup | Trial) => {
   const response = "files" in message ? setUp(message) : run(message);
   void response.then((result) => process.send!(result));
 });
 
 async function setUp({ modules, files }: Setup): Promise<TestList> {
-  register("./loader.js", import.meta.url, { data: modules });
+  registerHooks({
+    resolve(specifier, context, next) {
+      const isReplaced = specifier === "node:test" && context.parentURL !== COLLECTOR;
+      return next(isReplaced ? COLLECTOR : specifier, context);
+    },
+    load(url, context, next) {
+      const source = modules[url];
+      if (source === undefined) return next(url, context);
+      return { format: "module", source, shortCircuit: true };
+    },
+  });
   Object.assign(globalThis, { probes: new Probes(NO_MUTANT, Infinity) });
   const tests = [];
   for (const [file, url] of files.entries()) {
