@@ -63,12 +63,22 @@ async function send(
   const value = `value of ${key}`;
   const headers = { authorization: `Bearer ${token}` };
   const options = { method, agent, headers, ca, signal: AbortSignal.timeout(TIMEOUT_MS) };
+  // These times show whether the DNS, the network or a node has delayed a request that failed.
+  const [startedAt, steps] = [performance.now(), [] as string[]];
+  const onStep = (name: string) => (): void => {
+    steps.push(`${name} after ${Math.round(performance.now() - startedAt)} ms`);
+  };
   const failure = (problem: string): Failure => {
-    return { message: `${new Date().toISOString()} ${method} ${key}: ${problem}` };
+    const progress = steps.join(", ") || "the name was not resolved";
+    return { message: `${new Date().toISOString()} ${method} ${key} (${progress}): ${problem}` };
   };
   try {
     const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
       const request = transport.request(`${bucketUrl}/${key}`, options, resolve);
+      request.once("socket", (socket) => {
+        if (request.reusedSocket) onStep("reused a connection")();
+        else socket.once("lookup", onStep("resolved")).once("connect", onStep("connected"));
+      });
       request.on("error", reject).end(method === "PUT" ? value : undefined);
     });
     const { statusCode } = response;
