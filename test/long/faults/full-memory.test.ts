@@ -7,11 +7,18 @@ import { test, type TestContext } from "node:test";
 import { LogEngine } from "#src/core/storage/log-engine/log-engine.ts";
 import { Term } from "#src/core/commit-log/term.ts";
 import { keyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import type { Subsystems } from "#src/core/node/subsystems.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { bytes, connect, JobError, type Store, text } from "#src/index.ts";
 import { resolveSettings } from "#src/server/config/node-settings.ts";
 import { eventually } from "../../support/eventually.ts";
-import { LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";
+import {
+  done as outcomeOf,
+  LocalCluster,
+  put,
+  until,
+} from "../../support/clusters/local-cluster.ts";
 
 const MIB = 1024 * 1024;
 /** Long keys fill the memory with few writes. */
@@ -115,6 +122,23 @@ for (const [through, count] of [
     assert.equal(ended.mock.callCount(), 0, "no term has ended");
   });
 }
+
+test("full memory: a full node that lacks a connection fails no forwarded write", async (t) => {
+  const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [distant, entry, full] = cluster.nodes.map(({ host }) => host);
+  const { peers } = full!.subsystems as Subsystems;
+  t.mock.getter(full!.space, "shortage", () => "memory");
+  // A node that has just started is connected to one peer before the other.
+  t.mock.method(peers, "isConnected", (id: NodeId) => id !== distant!.id);
+  const outcomes = new Set<string>();
+  for (let at = 0; at < 30; at++) {
+    const key = keyOf("load", `${at}`);
+    const outcome = await outcomeOf(entry!, { operation: "put", key, value: Uint8Array.of(1) });
+    outcomes.add(outcome.kind === "failed" ? outcome.code : outcome.kind);
+  }
+  assert.deepEqual([...outcomes], ["stored"]);
+});
 
 /** Lets rows take 43 % of the memory of each node, which is above the limit for clients. */
 async function fillAll(cluster: LocalCluster, db: Store): Promise<void> {

@@ -7,7 +7,7 @@ import { binaryToBytes } from "../../base/utf8.ts";
 import { bucketOf } from "../../model/keys/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../../model/node-id.ts";
-import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { CUT_OFF_DETAIL, type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { withBucketDefaults } from "../../quorum/bucket-rules.ts";
 import { resolveReplicaSet } from "../../quorum/replica-set.ts";
@@ -49,7 +49,10 @@ export function checkSpace(
     const note = group === undefined ? "" : `, and the key is in group ${group}`;
     // The client's remedy depends on the group, which it finds in the context.
     const context = binaryToBytes(group ?? "");
-    const detail = `${lack}${note}; nothing was written`;
+    // A replica that is connected to more of the others may find enough space for the write.
+    const isCutOff = replicas.length - blocked.length >= needed;
+    const cause = isCutOff ? `, and ${resolver.self} ${CUT_OFF_DETAIL} with space` : "";
+    const detail = `${lack}${cause}${note}; nothing was written`;
     return failed(isDisk ? "DISK_FULL" : "OUT_OF_MEMORY", detail, { context });
   }
   return undefined;
