@@ -184,7 +184,8 @@ async function createTarget(flags: BenchFlags, workload: Workload): Promise<Benc
   const tls = tlsOf(flags);
   const token = tokenOf(flags);
   if (protocol === "native") {
-    return nativeTarget(await connectToCluster(nodesOf(flags), timeout, tls, token), workload);
+    const client = await connectToCluster(nodesOf(flags), timeout, tls, token);
+    return nativeTarget(client, workload, timeout);
   }
   const { node = [`127.0.0.1:${DEFAULT_PORTS[protocol]}`] } = flags;
   const options: ConnectionOptions = {

@@ -77,11 +77,12 @@ export function connectionPool(
 export function nativeTarget(
   backend: RequestBackend,
   { bucket = BUCKET, keys: length, value, r, w }: Workload,
+  timeoutMs = 0,
 ): BenchTarget {
   const keys = Array.from({ length }, (_, index) => keyOf(bucket, keyName(index)));
   // Requests are immutable and reusable. Building them up front keeps that cost out of the result.
-  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w }));
-  const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w }));
+  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w, timeoutMs }));
+  const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w, timeoutMs }));
   return {
     send: (isPut, key, onResponse) => {
       backend.submit((isPut ? puts : gets)[key]!, (outcome) => {
