@@ -176,7 +176,7 @@ export const BUCKET_CLOSED_DETAIL = "is closed for a moment, at the end of its m
 export const KEYS_BUSY_DETAIL = "is busy with other transactions or large writes of these keys";
 export const EVICTION_BEHIND_DETAIL = "the eviction in this bucket";
 export const INDEX_UNUSABLE_DETAIL = "cannot check an index of bucket";
-/** Marks the refusal of a coordinator that lacks connections. Another one may have them. */
+/** Marks the QUORUM_NOT_MET of a coordinator that lacks connections. Another one may have them. */
 export const CUT_OFF_DETAIL = "is connected to too few replicas";
 
 /** Returns the reply from the successful outcome of a call. */

@@ -34,6 +34,8 @@ import type { TimerEnv } from "./request-timer.ts";
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
   isConnected(node: NodeId): boolean;
+  /** The generation of the last connection, or 0 if there has been none since this node's start. */
+  generationOf(node: NodeId): number;
   /**
    * Whether the node or its disk is slow. It then coordinates or acts as a fallback only as a last
    * resort.

@@ -64,12 +64,6 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "NOT_OWNER",
   "UNAVAILABLE",
 ]);
-/** These are like `NO_EFFECT_CODES` if the replica says that it lacks connections. */
-const CUT_OFF_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
-  "QUORUM_NOT_MET",
-  "DISK_FULL",
-  "OUT_OF_MEMORY",
-]);
 
 export interface ForwardEnv extends CoordinatorEnv {
   readonly silence: SilentPeers;
@@ -174,7 +168,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     this.env.liveness.onResponse(from, now - this.#sentAt);
     this.env.liveness.onConfirmed(from, this.#sentAt);
     if (outcome.kind !== "failed" || outcome.isSettled) return this.#finish(now, outcome);
-    const isCutOff = CUT_OFF_CODES.has(outcome.code) && outcome.detail.includes(CUT_OFF_DETAIL);
+    const isCutOff = outcome.code === "QUORUM_NOT_MET" && outcome.detail.includes(CUT_OFF_DETAIL);
     if (isCutOff || NO_EFFECT_CODES.has(outcome.code)) {
       // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);

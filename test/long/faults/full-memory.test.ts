@@ -123,7 +123,7 @@ for (const [through, count] of [
   });
 }
 
-test("full memory: a full node that lacks a connection fails no forwarded write", async (t) => {
+test("full memory: a full node that has not met every replica fails no write", async (t) => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   t.after(() => cluster.stop());
   const [distant, entry, full] = cluster.nodes.map(({ host }) => host);
@@ -131,6 +131,8 @@ test("full memory: a full node that lacks a connection fails no forwarded write"
   t.mock.getter(full!.space, "shortage", () => "memory");
   // A node that has just started is connected to one peer before the other.
   t.mock.method(peers, "isConnected", (id: NodeId) => id !== distant!.id);
+  const generationOf = peers.generationOf.bind(peers);
+  t.mock.method(peers, "generationOf", (id: NodeId) => (id === distant!.id ? 0 : generationOf(id)));
   const outcomes = new Set<string>();
   for (let at = 0; at < 30; at++) {
     const key = keyOf("load", `${at}`);
@@ -138,6 +140,11 @@ test("full memory: a full node that lacks a connection fails no forwarded write"
     outcomes.add(outcome.kind === "failed" ? outcome.code : outcome.kind);
   }
   assert.deepEqual([...outcomes], ["stored"]);
+  // This client sends a third of its writes directly to the full node.
+  await using db = await connect(cluster.addresses, CLIENT);
+  for (const bucket of [db, db.bucket("direct", text)]) {
+    for (let at = 0; at < 30; at++) await bucket.put(`${at}`, "1");
+  }
 });
 
 /** Lets rows take 43 % of the memory of each node, which is above the limit for clients. */

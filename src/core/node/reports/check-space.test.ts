@@ -34,4 +34,16 @@ test("space check: a write needs as many replicas with space as the W of its buc
     ["all", "undeclared"],
     ["all", "undeclared", "one"],
   ]);
+  // Beside one full replica, another one has not been met yet, is dead, or has been lost.
+  const codes = ["unmet", "dead", "lost"].map((state) => {
+    const cut = {
+      isConnected: (id: string) => id !== ids[2],
+      isDown: () => state === "dead",
+      generationOf: () => Number(state === "lost"),
+    };
+    const request = clientRequest({ operation: "put", key: keyOf("undeclared", "k") });
+    const own = { ...resolver, liveness: cut as unknown as Liveness };
+    return checkSpace(layout, request, own, new Map([[ids[0]!, "disk"]]))?.code;
+  });
+  assert.deepEqual(codes, ["QUORUM_NOT_MET", "DISK_FULL", "DISK_FULL"]);
 });

@@ -45,14 +45,20 @@ export function checkSpace(
     const lack = isDisk
       ? `there is no disk space left on ${names}`
       : `stored rows fill their share of the memory on ${names}`;
+    // A full node that has just started meets some replicas before the others. Those may have
+    // space, so the client or the forwarder must try again.
+    const { self, liveness } = resolver;
+    const unmet = replicas.filter(
+      (id) => !reachable.includes(id) && liveness.generationOf(id) === 0 && !liveness.isDown(id),
+    );
+    if (reachable.length + unmet.length - blocked.length >= needed) {
+      return failed("QUORUM_NOT_MET", `${lack}, and ${self} ${CUT_OFF_DETAIL}`, { needed });
+    }
     const group = layout.catalogue.groupOf(bucketOf(request.key));
     const note = group === undefined ? "" : `, and the key is in group ${group}`;
     // The client's remedy depends on the group, which it finds in the context.
     const context = binaryToBytes(group ?? "");
-    // A replica that is connected to more of the others may find enough space for the write.
-    const isCutOff = replicas.length - blocked.length >= needed;
-    const cause = isCutOff ? `, and ${resolver.self} ${CUT_OFF_DETAIL} with space` : "";
-    const detail = `${lack}${cause}${note}; nothing was written`;
+    const detail = `${lack}${note}; nothing was written`;
     return failed(isDisk ? "DISK_FULL" : "OUT_OF_MEMORY", detail, { context });
   }
   return undefined;
