@@ -37,6 +37,8 @@ interface Failure {
 const INTERVAL_MS = 50;
 const TIMEOUT_MS = 10_000;
 const IDLE_TIMEOUT_MS = 2_000;
+/** These are below the ports that the kernel assigns. */
+const SOURCE_PORTS = { first: 10_000, count: 20_000 };
 const VERIFIERS = 4;
 /** The kernel closes the sockets of a killed process one after another. */
 const KILL_TOLERANCE_MS = 100;
@@ -44,7 +46,22 @@ const KILL_TOLERANCE_MS = 100;
 const { TOKEN: token, CA: ca } = process.env;
 const transport = ca === undefined ? http : https;
 const bucketUrl = `${ca === undefined ? "http" : "https"}://gramme:7480/v1/kv/load`;
-const pool = new transport.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS });
+
+/**
+ * Uses each source port only once in a long while. For two minutes after an outage, the kernel's
+ * connection tracking has entries that lead the ports of failed connections to dead addresses.
+ */
+class Agent extends (transport.Agent as typeof http.Agent) {
+  static #connections = 0;
+
+  override createConnection(
+    ...[options, callback]: Parameters<http.Agent["createConnection"]>
+  ): ReturnType<http.Agent["createConnection"]> {
+    const localPort = SOURCE_PORTS.first + (Agent.#connections++ % SOURCE_PORTS.count);
+    return super.createConnection({ ...options, localPort }, callback);
+  }
+}
+const pool = new Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS });
 
 const acknowledgedKeys: string[] = [];
 const inFlight = new Set<Promise<void>>();
@@ -58,7 +75,7 @@ let killedAt = -Infinity;
 async function send(
   method: "GET" | "PUT",
   key: string,
-  agent: http.Agent | false,
+  agent: http.Agent,
 ): Promise<Failure | undefined> {
   const value = `value of ${key}`;
   const headers = { authorization: `Bearer ${token}` };
@@ -98,7 +115,7 @@ async function sendNext(): Promise<void> {
   const isPut = number % 2 === 0 || known === undefined;
   const key = isPut ? `key-${number}` : known;
   const atStart = phase;
-  const failure = await send(isPut ? "PUT" : "GET", key, number % 4 < 2 && pool);
+  const failure = await send(isPut ? "PUT" : "GET", key, number % 4 < 2 ? pool : new Agent());
   counts.requests += 1;
   if (failure !== undefined) {
     if (atStart.name !== "up" || atStart !== phase) counts.excused += 1;
