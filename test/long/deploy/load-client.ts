@@ -45,13 +45,14 @@ const KILL_TOLERANCE_MS = 100;
 
 const { TOKEN: token, CA: ca } = process.env;
 const transport = ca === undefined ? http : https;
+const BaseAgent: typeof http.Agent = transport.Agent;
 const bucketUrl = `${ca === undefined ? "http" : "https"}://gramme:7480/v1/kv/load`;
 
 /**
  * Uses each source port only once in a long while. For two minutes after an outage, the kernel's
  * connection tracking has entries that lead the ports of failed connections to dead addresses.
  */
-class Agent extends (transport.Agent as typeof http.Agent) {
+class Agent extends BaseAgent {
   static #connections = 0;
 
   override createConnection(
