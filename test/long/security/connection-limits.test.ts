@@ -22,6 +22,8 @@ test("limits: a token that holds every connection or feed cannot lock out anothe
   ]);
   const sockets: Socket[] = [];
   t.after(() => sockets.forEach((socket) => socket.destroy()));
+  /** The last output of each served connection that has failed or closed. */
+  const endings: string[] = [];
   /** Opens a connection that stays open. Returns whether `expected` arrives before `refused`. */
   const isServed = (
     port: number,
@@ -34,8 +36,10 @@ test("limits: a token that holds every connection or feed cannot lock out anothe
       sockets.push(socket);
       let received = "";
       socket.on("close", () => resolve(false)).write(request);
+      socket.on("close", () => received.includes(expected) && endings.push(received.slice(-300)));
       socket.on("data", (chunk: Buffer) => {
         received += chunk.toString("latin1");
+        if (chunk.includes("event: failure")) endings.push(chunk.toString());
         if (received.includes(expected) || refused.test(received)) {
           resolve(received.includes(expected));
         }
@@ -61,7 +65,9 @@ test("limits: a token that holds every connection or feed cannot lock out anothe
   };
   for (const [name, open] of Object.entries(clients)) {
     let count = 0;
-    while (await open(cluster.token)) assert.ok(++count <= 512, `${name} has no limit`);
+    while (await open(cluster.token)) {
+      assert.ok(++count <= 512, `${name} has no limit, or some have ended: ${endings.join("\n")}`);
+    }
     assert.ok(count > 0, name);
     assert.ok(await open(cluster.rootToken), `${name}: the second token is locked out`);
   }
