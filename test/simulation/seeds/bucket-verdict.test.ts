@@ -97,8 +97,10 @@ class ProbedCluster {
     const full = new Map(
       this.up.flatMap((id) => (sim.node(id).condition!.full ? [[id, "disk"] as const] : [])),
     );
-    const liveness = { isConnected: (id: NodeId) => sim.isUp(id) };
-    const resolver = { self, config: sim.config, liveness } as Parameters<typeof checkSpace>[2];
+    const liveness = { isConnected: (id: NodeId) => sim.isUp(id), generationOf: () => 1 };
+    const resolver = { self, config: sim.config, liveness } as unknown as Parameters<
+      typeof checkSpace
+    >[2];
     const client = sim.client("probe", { bypassThrottle: true });
     const calls = requests.map((request) => {
       const isRefused =
