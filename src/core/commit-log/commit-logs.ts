@@ -251,7 +251,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     // Rule X2: The row of a held scope may lack an acknowledged transaction.
     if (term.holds.ofKey(this.#env.layout().partitioner, key) || isReserved(key)) return false;
     // Rule L43: A large entry may have reached some of its rows, and not this one.
-    return !this.#env.pending.has(key) && !this.#env.layout().catalogue.isClosed(key);
+    return !this.#env.pending.has(key);
   }
 
   /** Takes the ballot, and calls `resume` when this node leads, unless that is after `until`. */

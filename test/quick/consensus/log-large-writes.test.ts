@@ -397,3 +397,26 @@ test("large collections: a command whose reads end too late does not blame a loa
   sim.node(first).resume();
   assert.equal(resultOf(open), "QUORUM_NOT_MET");
 });
+
+test("rule L43: a local get of the only member shows no part of a large entry", (t) => {
+  slowSlices(t);
+  const cluster = callCluster({ ...SMALL_SLICES, nodes: 1, replicas: 1 });
+  const { sim, first, ask, send } = cluster;
+  const items = putsOf(cluster, 100);
+  const { key } = items[0]!;
+  ask(first, "", { key });
+  const body = { checks: [], items };
+  // With so short a timeout, the request releases some keys before their rows are merged.
+  send(first, "", { operation: "batch", key, body, timeoutMs: 8 }, 0);
+  const answers = new Set<string>();
+  for (let step = 0; step < 300; step++) {
+    sim.runFor(1);
+    const values = items.map((item) => sim.node(first).readLocal(item.key));
+    const found = values.filter((value) => value !== undefined).map((value) => value !== null);
+    answers.add([...new Set(found)].join(" and "));
+  }
+  assert.deepEqual(
+    [...answers].filter((answer) => answer !== ""),
+    ["true"],
+  );
+});

@@ -10,6 +10,8 @@ import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest, operationOf } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
+import { TermAgreement } from "#src/core/commit-log/agreement.ts";
+import { LinearizableOperation } from "#src/core/commit-log/linearizable.ts";
 import { groupsOf } from "#src/core/commit-log/messages.ts";
 import type { Term } from "#src/core/commit-log/term.ts";
 import { hasCurrentRows } from "#src/core/commit-log/plain-commands.ts";
@@ -616,5 +618,26 @@ test("rule L25: the refusal of a resent shared run stops its first request", () 
     assert.ok(open.outcome!.kind === "failed" && open.outcome!.isSettled);
   }
   assert.deepEqual(results("get a", "get b"), ["not-found", "not-found"]);
+  check();
+});
+
+test("rule L57: a leader whose rows may be outdated refuses a shared run", (t) => {
+  const { first, start, resultsOf } = runCluster();
+  t.mock.method(TermAgreement.prototype, "isReached", () => false);
+  assert.deepEqual(resultsOf(start(["get a", "get z"], SHARED, first)), ["CONFLICT"]);
+});
+
+test("runs: a request that has been refused does not run when a late timer resumes it", (t) => {
+  const { sim, first, hold, start, results, resultsOf, check } = runCluster();
+  const votes = hold({ kind: "log-accept" });
+  start(["set a 1"]);
+  sim.runFor(20);
+  const { mock } = t.mock.method(LinearizableOperation.prototype, "proceed");
+  assert.deepEqual(resultsOf(start(["get a", "set b 2"], SHARED, first)), ["CONFLICT"]);
+  const refused = mock.calls[0]!;
+  votes.release();
+  sim.runFor(20);
+  (refused.this as LinearizableOperation).proceed(...refused.arguments);
+  assert.deepEqual(results("get a", "get b"), ["1", "not-found"]);
   check();
 });

@@ -217,3 +217,14 @@ test("rule L38: a leader with other voters answers no get without a confirmation
   a.write("x");
   assert.equal(a.logs.isFinal(PARTITION, `${BUCKET}/x` as Key), false);
 });
+
+test("rule X14: a node that has copied the entries of other holders counts as having skipped", () => {
+  const cluster = new SteppedLogs();
+  const [a, b] = cluster.nodes;
+  b.loseDisk();
+  cluster.runFor(1_000);
+  a.write("x");
+  b.endRefill();
+  assert.ok(b.hasVote);
+  assert.equal(b.logs.msSinceSkip(cluster.now), 0);
+});

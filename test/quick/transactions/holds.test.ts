@@ -43,6 +43,19 @@ test("rule X1: a part that only checks holds its scope until the decision", () =
   settle();
 });
 
+test("rule X2: a part that only checks waits for the hold of another such part", () => {
+  const { low, high, commit, holdResponses, holdsOf, resultOf, settle } = transactionCluster();
+  const prepared = holdResponses("prepare");
+  const checks = [absent(low.key)];
+  const first = commit([put(high.key, "1")], { checks });
+  const held = holdsOf(low);
+  const second = commit([put(high.keyOf("b"), "1")], { checks });
+  assert.deepEqual([prepared.messages.length, holdsOf(low)], [1, held]);
+  prepared.release();
+  assert.deepEqual([resultOf(first), resultOf(second)], ["result", "result"]);
+  settle();
+});
+
 test("rule X2: a get and a write of a held scope wait for the finish", () => {
   const { low, high, commit, holdSteps, sendTo, stored, settle } = transactionCluster();
   const finishes = holdSteps("apply");

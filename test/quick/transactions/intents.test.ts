@@ -9,6 +9,7 @@ import { type Key, kindOf } from "#src/core/model/keys/key.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import type { AtomicItem } from "#src/core/protocol/atomic-batch.ts";
 import { IndexPage } from "#src/core/protocol/index-page.ts";
+import { TombstoneGc } from "#src/core/repair/tombstone-gc/tombstone-gc.ts";
 import { LOG_PARTITION } from "#src/core/storage/engine.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
@@ -103,7 +104,7 @@ test("rule X11: a tombstone stays while an intent writes its key, but not that o
   settle();
 });
 
-test("rule X11: an intent that arrives during a round of tombstone GC blocks its key", () => {
+test("rule X11: an intent that arrives during a round of tombstone GC blocks its key", (t) => {
   const { sim, low, commit, commitUnfinished, hold, rowCount, settle } = start(GC);
   const keys = [low.key, low.keyOf("b")];
   commit(keys.map((key) => put(key, "1")));
@@ -112,7 +113,10 @@ test("rule X11: an intent that arrives during a round of tombstone GC blocks its
     where: (each) => each.kind === "tombstone-gc" && each.payload.kind === "gc-epoch-request",
   });
   assert.ok(sim.runUntil(() => epochs.messages.length > 0, { within: 5_000 }));
+  const { mock } = t.mock.method(TombstoneGc.prototype, "onHeld");
   const finish = commitUnfinished([put(low.key, "2")]);
+  const told = mock.calls.filter((call) => call.arguments[1] === low.key).map((call) => call.this);
+  assert.equal(new Set(told).size, 3, "the collection on each replica learns of the key");
   epochs.release();
   sim.runFor(2_000);
   assert.deepEqual(keys.map(rowCount), [3, 0]);
