@@ -16,6 +16,7 @@ import { type Key, keyOf } from "../model/keys/key.ts";
 import { nodeId } from "../model/node-id.ts";
 import type { CoreEvent } from "../node/events.ts";
 import type { Effects } from "../protocol/effects.ts";
+import { OverwriteChange } from "../protocol/row-change.ts";
 import { type DiskWriteResult, type RowRead, DAMAGED } from "../storage/engine.ts";
 import { EpochLease } from "../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
@@ -596,3 +597,18 @@ function peerDelta(n: number): CausalRecord {
 function encoded(record: CausalRecord): { record: CausalRecord; bytes: Uint8Array } {
   return { record, bytes: encodeRecord(record) };
 }
+
+test("replica: a planned overwrite keeps a write that has reached the row since its plan", () => {
+  const peerWrite = putDelta(EMPTY_CONTEXT, { ...ownDot(1, 1), ...PEER });
+  for (const isChanged of [false, true]) {
+    const node = new Fixture();
+    node.put();
+    const put = { value: Uint8Array.of(7), ttlMs: 0, wallMs: 1 };
+    const change = new OverwriteChange(KEY, node.replica.planOverwrite(ROW_ID, put)!);
+    if (isChanged) node.row = encodeRow(0, node.stored.record.join(peerWrite));
+    node.events.length = 0;
+    node.replica.storeRows(ROW_ID.partition, [change], WAITER);
+    assert.equal(node.stored.record.dots.length, isChanged ? 2 : 1);
+    assert.deepEqual(node.events, [{ kind: "dot-minted", key: KEY, ...SELF, epoch: 1, n: 2 }]);
+  }
+});

@@ -1,8 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BucketSettingsChange, DECLARED_BUCKETS_MAX } from "../../buckets/catalogue.ts";
+import {
+  type BucketSettingsChange,
+  type Catalogue,
+  DECLARED_BUCKETS_MAX,
+} from "../../buckets/catalogue.ts";
+import { isQueue, QUEUE_INDEXES } from "../../buckets/index-definition.ts";
 import { nodeId } from "../../node-id.ts";
-import type { Layout } from "../layout.ts";
+import { Layout } from "../layout.ts";
 import { balancedPlacement } from "../placement/balanced-placement.ts";
 import { planLayout } from "../placement/placement.ts";
 import {
@@ -11,6 +16,7 @@ import {
   shardsGroup,
   withBucketPlaced,
   withMoveCanceled,
+  withMoveStarted,
   withMoveSwitched,
 } from "./bucket-move.ts";
 import { startChange, withBucketSettings } from "./change-steps.ts";
@@ -112,4 +118,30 @@ test("bucket move: the number of moves has a limit, and a first layout needs val
   assert.ok("problem" in withBucketSettings(full, "last", MAIN));
   assert.ok("problem" in withBucketPlaced(placed({}), "a", { maxKeys: 0 }));
   assert.equal(placed({ db0: { maxKeys: 1 } }).catalogue.placements.size, 0);
+});
+
+test("bucket move: only the move of an empty bucket makes it a queue, with its tenant limit", () => {
+  const queueOf = (layout: Layout, ifEmpty: boolean, tenantLimit?: number) => {
+    const change = { ...MAIN, indexes: QUEUE_INDEXES, ...(tenantLimit && { tenantLimit }) };
+    const wanted = layout.catalogue.with("a", change) as Catalogue;
+    const moving = valid(withMoveStarted(layout, "a", wanted, ifEmpty));
+    const settings = withMoveSwitched(moving, ["a"], FENCES).catalogue.get("a");
+    return [moving.catalogue.moves.get("a")!.queueLimit, isQueue(settings), settings?.tenantLimit];
+  };
+  assert.deepEqual(queueOf(placed({}), true), [0, true, undefined]);
+  assert.deepEqual(queueOf(placed({}), true, 2), [2, true, 2]);
+  assert.deepEqual(queueOf(placed({}), false, 2), [undefined, false, undefined]);
+  const queue = placed({ a: { indexes: QUEUE_INDEXES, tenantLimit: 3 } });
+  assert.deepEqual(queueOf(queue, true, 3), [undefined, true, 3]);
+});
+
+test("bucket move: the switch keeps the limit of a bucket that has become a queue meanwhile", () => {
+  const layout = placed({});
+  const change = { ...MAIN, indexes: QUEUE_INDEXES, tenantLimit: 2 };
+  const moving = valid(
+    withMoveStarted(layout, "a", layout.catalogue.with("a", change) as Catalogue, true),
+  );
+  const catalogue = moving.catalogue.with("a", { indexes: QUEUE_INDEXES, tenantLimit: 5 });
+  const declared = new Layout({ ...moving.data, catalogue: catalogue as Catalogue });
+  assert.equal(withMoveSwitched(declared, ["a"], FENCES).catalogue.get("a")?.tenantLimit, 5);
 });
