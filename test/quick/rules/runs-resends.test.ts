@@ -7,7 +7,7 @@ import { RequestTable } from "#src/client/remote/request-table.ts";
 import { newCallId } from "#src/core/protocol/call-id.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
-import { callerOf } from "#src/net/auth/token.ts";
+import { callerOf, generateToken } from "#src/net/auth/token.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
 import { NO_QUORUM, settled, UNKNOWN } from "../../support/scenarios/model-server.ts";
 import { requestOf } from "../../support/scenarios/model-store.ts";
@@ -246,4 +246,34 @@ test("rule R3: a write that waits for its first message after a refusal is not s
   respond(1, FORBIDDEN);
   lose(1, { hasClosed: true });
   assert.equal(messages.length, 2);
+});
+
+test("resends: a call is not resent under a token with another name", (t) => {
+  const tick = Object.assign(new Tick(), { schedule: ignore });
+  const table = new RequestTable({ ...DEFAULT_REMOTE_OPTIONS, drainMs: 0 }, tick);
+  t.after(() => void table.close());
+  const latencyTracker = { onSent: ignore, onAbandoned: ignore };
+  const connection = { node: "n1", send: ignore, latencyTracker } as unknown as Connection;
+  /** Returns "sent", or the code of the final failure. */
+  const send = (timeMs: number, isResent: boolean): string | undefined => {
+    let result: string | undefined;
+    const settle = (each: Outcome & { isFinal?: boolean }): void => {
+      result = each.kind === "failed" && each.isFinal === true ? each.code : "not final";
+    };
+    const call = { ...newCallId(timeMs, 0.5), isResent };
+    const pending = table.add({ ...DYNAMO_PUT, call }, settle, undefined, 0);
+    const isSent = table.send(pending, connection, 0);
+    table.onTickEnd();
+    table.cancel(pending.id);
+    return isSent ? "sent" : result;
+  };
+  table.setToken(generateToken("old"));
+  assert.deepEqual([send(2_000, false), send(1_000, false)], ["sent", "sent"]);
+  table.setToken(generateToken("old"));
+  assert.equal(send(1_000, true), "sent");
+  table.setToken(generateToken("new"));
+  assert.deepEqual(
+    [send(2_000, true), send(2_000, false), send(2_001, true)],
+    ["OUTCOME_UNKNOWN", "sent", "sent"],
+  );
 });
