@@ -12,6 +12,9 @@ const CATCH_UP_MS = 10_000;
 /** The pause of each of the six clients between two rounds of three writes. */
 const PAUSE_MS = 50;
 const COUNTERS = Array.from({ length: 8 }, (_, index) => `count:${index}`);
+const SILENT_COORDINATOR = /^-OUTCOME_UNKNOWN .* to replica (\S+), but it has stopped responding/;
+/** This is half of the time after which a coordinator is silent. */
+const STARVED_MS = 200;
 
 test("two regions: local requests survive a cut link, and the regions catch up", async (t) => {
   using cluster = await TwoRegions.start(ROUND_TRIP_MS);
@@ -43,17 +46,23 @@ test("two regions: local requests survive a cut link, and the regions catch up",
 
   const members: string[] = [];
   const failures: string[] = [];
+  const unknownIncrements: string[] = [];
   let isWriting = true;
   const writers = clients.map(async (client, index) => {
     for (let round = 0; isWriting; round++) {
       const counter = COUNTERS[members.length % COUNTERS.length]!;
       const name = `${index}.${round}`;
       members.push(name);
-      const replies = await client.send(`SET ${name} v`, `INCR ${counter}`, `SADD all ${name}`);
-      if (!/^\+OK\r\n:\d+\r\n:1\r\n$/.test(replies)) failures.push(replies);
+      const [set, add] = [`SET ${name} v`, `SADD all ${name}`];
+      const replies = await write(cluster, client, set, `INCR ${counter}`, add);
+      if (!/^(\+OK|starved) (:\d+|starved) (:1|starved)$/.test(replies)) failures.push(replies);
+      if (replies.includes(" starved ")) unknownIncrements.push(counter);
+      for (let again = replies; again.includes("starved");) {
+        again = await write(cluster, client, set, add);
+      }
       // Database 0 has one coordinator in each region, but a sharded bucket has them on all nodes.
-      const spread = await client.send("GRAMME.BUCKET default", `SET ${name} v`, "SELECT 0");
-      if (spread !== "+OK\r\n".repeat(3)) failures.push(spread);
+      const spread = await write(cluster, client, "GRAMME.BUCKET default", set, "SELECT 0");
+      if (!/^\+OK (\+OK|starved) \+OK$/.test(spread)) failures.push(spread);
       await sleep(PAUSE_MS);
     }
   });
@@ -87,18 +96,22 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   for (const each of rejections) assert.match(each, /^-.*too few nodes are reachable/);
   assert.ok(Math.min(...cutLags) > CUT_MS - 5_000, `lags during the cut: ${cutLags.join()}`);
 
-  const counts = COUNTERS.map((_, at) => Math.ceil((members.length - at) / COUNTERS.length));
-  const expected = [
-    ...counts.map((count) => `$${String(count).length}\r\n${count}\r\n`),
-    `:${members.length}\r\n`,
-  ].join("");
   const reads = [...COUNTERS.map((counter) => `GET ${counter}`), "SCARD all"];
   // A local read cannot repair its region from the other one.
   await eventually("exact counters and sets in both regions", async () => {
-    for (const client of clients) assert.equal(await client.send(...reads), expected);
+    const replies = await clients[0]!.send(...reads);
+    for (const client of clients) assert.equal(await client.send(...reads), replies);
+    const counts = replies.match(/(?<=^:?)\d+/gm)!.map(Number);
+    assert.equal(counts.pop(), members.length);
+    for (const [at, counter] of COUNTERS.entries()) {
+      const missing = Math.ceil((members.length - at) / COUNTERS.length) - counts[at]!;
+      const unknown = unknownIncrements.filter((each) => each === counter).length;
+      assert.ok(missing >= 0 && missing <= unknown, `${counter} lacks ${missing} increments`);
+    }
   });
   const elapsedMs = Math.round(performance.now() - healedAt);
   t.diagnostic(`${3 * members.length} writes; exact ${elapsedMs} ms after healing`);
+  t.diagnostic(`${unknownIncrements.length} increments had a starved coordinator`);
   assert.ok(elapsedMs < CATCH_UP_MS, `the regions caught up after ${elapsedMs} ms`);
   await eventually("a lag of about zero", async () => {
     assert.ok(Math.max(...(await lags())) < 1_000);
@@ -112,6 +125,32 @@ test("two regions: local requests survive a cut link, and the regions catch up",
     }
   }
 });
+
+/**
+ * Sends commands whose replies have one line, and returns those with spaces between them.
+ *
+ * Six nodes that catch up on two cores can starve each other, and a write whose coordinator is
+ * silent has an unknown outcome. Its reply becomes `starved`, but only if the kernel confirms that
+ * the coordinator has waited for a core. A node that is silent for another reason fails the test.
+ */
+async function write(
+  cluster: TwoRegions,
+  client: RawRedisClient,
+  ...commands: readonly string[]
+): Promise<string> {
+  const before = cluster.coreWaitsMs();
+  const replies = (await client.send(...commands)).trimEnd().split("\r\n");
+  for (const [at, reply] of replies.entries()) {
+    const node = cluster.nodes.find(({ id }) => id === SILENT_COORDINATOR.exec(reply)?.[1]);
+    if (node === undefined) continue;
+    // The kernel counts a wait only when it has ended.
+    using probe = new RawRedisClient(node.redisPort);
+    await probe.send("PING");
+    const waitMs = cluster.coreWaitsMs().get(node.id)! - before.get(node.id)!;
+    if (waitMs >= STARVED_MS) replies[at] = "starved";
+  }
+  return replies.join(" ");
+}
 
 async function medianMs(client: RawRedisClient, command: string, times: number): Promise<number> {
   const samples: number[] = [];

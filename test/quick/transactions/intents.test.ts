@@ -115,8 +115,10 @@ test("rule X11: an intent that arrives during a round of tombstone GC blocks its
   assert.ok(sim.runUntil(() => epochs.messages.length > 0, { within: 5_000 }));
   const { mock } = t.mock.method(TombstoneGc.prototype, "onHeld");
   const finish = commitUnfinished([put(low.key, "2")]);
-  const told = mock.calls.filter((call) => call.arguments[1] === low.key).map((call) => call.this);
-  assert.equal(new Set(told).size, 3, "the collection on each replica learns of the key");
+  const notified = mock.calls
+    .filter((call) => call.arguments[1] === low.key)
+    .map((call) => call.this);
+  assert.equal(new Set(notified).size, 3, "the collection on each replica learns of the key");
   epochs.release();
   sim.runFor(2_000);
   assert.deepEqual(keys.map(rowCount), [3, 0]);

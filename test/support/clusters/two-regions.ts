@@ -4,6 +4,7 @@
  * Every node advertises a proxy. The proxy reads the name of the dialing node from its handshake,
  * and delays the connections between regions. The others pass through it without a delay.
  */
+import { readFileSync } from "node:fs";
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { once } from "node:events";
 import { connect } from "#src/client/index.ts";
@@ -15,6 +16,7 @@ const REGIONS = ["eu", "us"] as const;
 const IDS = REGIONS.flatMap((region) => [0, 1, 2].map((index) => `${region}-node-${index}`));
 
 export interface RegionNode {
+  readonly id: string;
   readonly region: string;
   /** The native port, without the proxy. */
   readonly address: string;
@@ -24,7 +26,7 @@ export interface RegionNode {
 export class TwoRegions implements Disposable {
   readonly nodes: RegionNode[] = [];
   readonly #oneWayMs: number;
-  readonly #processes: RunningProcess[] = [];
+  readonly #processes: Map<string, RunningProcess> = new Map();
   readonly #proxies: Server[] = [];
   /** The sockets of the connections between regions. */
   readonly #sockets: Set<Socket> = new Set();
@@ -61,8 +63,18 @@ export class TwoRegions implements Disposable {
     return await store.status();
   }
 
+  /** Returns how long the main thread of each node has waited for a core. This needs Linux. */
+  coreWaitsMs(): ReadonlyMap<string, number> {
+    const waits = new Map<string, number>();
+    for (const [id, node] of process.platform === "linux" ? this.#processes : []) {
+      const [, waitNs] = readFileSync(`/proc/${node.process.pid}/schedstat`, "utf8").split(" ");
+      waits.set(id, Number(waitNs) / 1e6);
+    }
+    return waits;
+  }
+
   [Symbol.dispose](): void {
-    for (const node of this.#processes) node.kill("SIGKILL");
+    for (const node of this.#processes.values()) node.kill("SIGKILL");
     for (const proxy of this.#proxies) proxy.close();
   }
 
@@ -71,13 +83,13 @@ export class TwoRegions implements Disposable {
     const peers = IDS.map((id, index) => `${id}=${at(ports[3 * index]!)}@${regionOf(id)}/`).join();
     const starts = IDS.map(async (id, index) => {
       const [proxied, port, redisPort] = ports.slice(3 * index) as [number, number, number];
-      this.nodes.push({ region: regionOf(id), address: at(port), redisPort });
+      this.nodes.push({ id, region: regionOf(id), address: at(port), redisPort });
       const proxy = createServer((near) => this.#accept(near, regionOf(id), port));
       this.#proxies.push(proxy);
       await once(proxy.listen(proxied, "127.0.0.1"), "listening");
       const args = ["start", "--memory", ...SMALL_RING, "--id", id, "--peers", peers];
       args.push("--listen", at(port), "--advertise", at(proxied), "--redis", at(redisPort));
-      this.#processes.push(await RunningProcess.start(args));
+      this.#processes.set(id, await RunningProcess.start(args));
     });
     await Promise.allSettled(starts);
     await Promise.all(starts);
