@@ -1,6 +1,7 @@
 /** Runs tests against mutants in a child process, and replaces one that hangs or ends. */
 import { type ChildProcess, fork } from "node:child_process";
 import type { Setup, TestList, Trial, TrialResult } from "./child.ts";
+import { NO_MUTANT } from "./probes.ts";
 
 /** The probes end most endless loops much sooner. */
 const TIMEOUT_MS = 90_000;
@@ -25,16 +26,30 @@ export class Runner {
     return tests;
   }
 
+  /**
+   * An earlier mutant may have left a timer or other state behind, which fails a later test. A
+   * failure therefore counts only in a new child, or if the test then passes without the mutant.
+   */
   async run(trial: Trial): Promise<TrialResult> {
-    if (this.#child === undefined) await this.start();
-    const result = await this.#ask<TrialResult>(trial);
-    const failure = "the test ran out of time or memory";
-    return result ?? { failure, cpuMs: 0, steps: 0, effective: [], invalid: [] };
+    const isNew = this.#child === undefined;
+    if (isNew) await this.start();
+    const result = await this.#runInChild(trial);
+    if (result.failure === undefined || trial.mutant === NO_MUTANT) return result;
+    const control = this.#child && (await this.#runInChild({ ...trial, mutant: NO_MUTANT }));
+    if (control !== undefined && control.failure === undefined) return result;
+    this.stop();
+    return isNew ? result : this.run(trial);
   }
 
   stop(): void {
     this.#child?.kill("SIGKILL");
     this.#child = undefined;
+  }
+
+  async #runInChild(trial: Trial): Promise<TrialResult> {
+    const result = await this.#ask<TrialResult>(trial);
+    const failure = "the test ran out of time or memory";
+    return result ?? { failure, cpuMs: 0, steps: 0, effective: [], invalid: [] };
   }
 
   /** Returns undefined if the child process has ended. */
