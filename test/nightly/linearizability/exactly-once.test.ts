@@ -1,7 +1,11 @@
 /** A short version of `npm run test:exactly-once`, with real processes and default settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_CLIENTS, DEFAULT_FAULTS, runFaults } from "./run-faults.ts";
+import {
+  DEFAULT_CLIENTS,
+  DEFAULT_FAULTS,
+  runFaults,
+} from "../../long/linearizability/exactly-once/run-faults.ts";
 
 const PLAN = {
   nodes: 3,

@@ -1,7 +1,7 @@
 /** A short version of `npm run test:queues`, with real processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runJobs } from "./run-jobs.ts";
+import { runJobs } from "../../long/queues/run-jobs.ts";
 
 const PLAN = { nodes: 3, jobs: 2_000, print: () => {} };
 
