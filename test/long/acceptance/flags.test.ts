@@ -9,6 +9,7 @@ import { test } from "node:test";
 import { GrammeError, open, text } from "gramme";
 import { createProgram } from "#src/cli/program.ts";
 import { exitCodeOfError } from "#src/cli/shared/failure.ts";
+import { FORMAT_MAX } from "#src/core/wire/format-version.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -116,6 +117,15 @@ test("flags: request flags take effect with one of three replicas left", async (
     assert.match(await run("get side -b kept -r 1 --raw"), /^0 two$/);
     assert.match(await run(`delete side -b kept -w 1 --context ${seen.context}`), /^0/);
     assert.match(await run("get side -b kept -r 1"), /^0 two\n$/);
+  } finally {
+    await dev.stop();
+  }
+});
+
+test("flags: finalize-upgrade --json prints the format version of the cluster", async () => {
+  const dev = await Dev.start(["--memory"]);
+  try {
+    assert.deepEqual(await dev.json(["finalize-upgrade", "--yes"]), { formatVersion: FORMAT_MAX });
   } finally {
     await dev.stop();
   }

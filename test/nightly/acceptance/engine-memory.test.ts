@@ -1,4 +1,4 @@
 /** Runs the engine acceptance tests on the `memory` engine. */
-import { acceptEngine } from "../../long/acceptance/engine-acceptance.ts";
+import { acceptEngine } from "./engine-acceptance.ts";
 
 acceptEngine("memory");

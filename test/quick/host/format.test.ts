@@ -1,4 +1,4 @@
-/** The spread of a format version between nodes. `finalize-upgrade` tests it with two builds. */
+/** The spread of a format version between nodes. `nightly/upgrade` tests it with two builds. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeFormatVersion, FORMAT_MAX } from "#src/core/wire/format-version.ts";

@@ -1,6 +1,7 @@
 /**
  * Mutation tests for the checkers. Each checker must find its injected bugs within a bounded number
- * of seeds. In a full sweep, it must also report nothing for the same run without the bug.
+ * of seeds. A short sweep tries the first bug of each checker. A full sweep tries all bugs, and the
+ * checker must also report nothing for the same run without the bug.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -62,7 +63,11 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "write-back-not-awaited": 14,
 };
 
-for (const [name, bug] of INJECTED_BUGS) {
+const BUGS = Map.groupBy(INJECTED_BUGS, ([, { checker }]) => checker)
+  .values()
+  .flatMap((bugs) => (IS_FULL_SWEEP ? bugs : bugs.slice(0, 1)));
+
+for (const [name, bug] of BUGS) {
   test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {
     const seed = firstFound(bug, LIKELY_SEEDS[name]);
     assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);

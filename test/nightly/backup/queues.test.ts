@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect, type Queue } from "gramme";
 import { eventually } from "../../support/eventually.ts";
 import { FILLED_COUNTS, fillQueue } from "../../support/filled-queue.ts";
-import { backUp, withDev } from "./backup-commands.ts";
+import { backUp, withDev } from "../../long/backup/backup-commands.ts";
 
 const QUEUES = [["sharded"], ["grouped", "main"]] as const;
 const TENANTS = Array.from({ length: 40 }, (_, at) => `tenant ${at}`);

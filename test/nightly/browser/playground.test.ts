@@ -10,8 +10,8 @@ import { promisify } from "node:util";
 import type { Page } from "playwright-core";
 import { Player } from "#src/sim/playground/player.ts";
 import { SCENARIOS } from "#src/sim/playground/scenarios.ts";
-import { assertAccessible, browserTest } from "./browser.ts";
-import { serveFolder } from "./static-server.ts";
+import { assertAccessible, browserTest } from "../../long/browser/browser.ts";
+import { serveFolder } from "../../long/browser/static-server.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "gramme-playground-"));
 let url = "";

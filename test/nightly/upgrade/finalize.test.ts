@@ -1,7 +1,7 @@
 /**
  * Follows docs/how-to/upgrade.md under constant load, up to the finalization. That needs a release
- * with a higher format version, so the test builds an imaginary one. `nightly/upgrade` upgrades
- * from a real earlier commit.
+ * with a higher format version, so the test builds an imaginary one. `rolling-upgrade.test.ts`
+ * upgrades from a real earlier commit.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
