@@ -2,13 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Scenario } from "../../support/scenarios/scenario.ts";
 
 const FAULTS = ["crash", "pause", "cut"] as const;
 const KEYS_PER_ROUND = 25;
+const DELETES = scaled(2_500, 500);
 
-test("deletes: 2,500 deletes remove the earlier puts, while two nodes at a time fail", () => {
+test(`deletes: ${DELETES} deletes remove the earlier puts, while two nodes at a time fail`, () => {
   const scenario = new Scenario({ nodes: 5, replicas: 3 });
   const { sim } = scenario;
   const random = new Random("deletes");
@@ -30,7 +32,7 @@ test("deletes: 2,500 deletes remove the earlier puts, while two nodes at a time 
     failed.set(id, () => (fault === "crash" ? node.restart() : node.resume()));
   };
 
-  for (let round = 0; deleted.length < 2_500; round++) {
+  for (let round = 0; deleted.length < DELETES; round++) {
     assert.ok(round < 200, `only ${deleted.length} deletes were acknowledged`);
     // The next faults follow at once, so the hints of the last round are not delivered yet.
     for (const end of failed.values()) end();

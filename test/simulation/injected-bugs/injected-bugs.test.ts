@@ -1,7 +1,7 @@
 /**
  * Mutation tests for the checkers. Each checker must find its injected bugs within a bounded number
- * of seeds. A short sweep tries the first bug of each checker. A full sweep tries all bugs, and the
- * checker must also report nothing for the same run without the bug.
+ * of seeds. A short sweep tries every tenth bug. A full sweep tries all bugs, and the checker must
+ * also report nothing for the same run without the bug.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -63,9 +63,7 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "write-back-not-awaited": 14,
 };
 
-const BUGS = Map.groupBy(INJECTED_BUGS, ([, { checker }]) => checker)
-  .values()
-  .flatMap((bugs) => (IS_FULL_SWEEP ? bugs : bugs.slice(0, 1)));
+const BUGS = [...INJECTED_BUGS].filter((_, at) => IS_FULL_SWEEP || at % 10 === 0);
 
 for (const [name, bug] of BUGS) {
   test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {

@@ -10,7 +10,7 @@ import { eventually } from "../../support/eventually.ts";
 import { reportLags } from "../../support/journal-reports.ts";
 import { fillQueue } from "../../support/filled-queue.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
-import { assertAccessible, browserTest } from "./browser.ts";
+import { assertAccessible, browserTest } from "../../long/browser/browser.ts";
 
 const port = await freeBasePort(3);
 const dev = await Dev.start(["--memory", "--http-port", `${port}`]);
