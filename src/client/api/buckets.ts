@@ -146,7 +146,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
     const drain = (): Promise<void> => {
       return holds.pending.size > 0 ? Promise.all(holds.pending.values()).then(close) : close();
     };
-    // Named consumers commit their cursors first.
+    // Named consumers commit their cursors first, and workers begin to give their jobs back.
     this.#closing ??= journals?.feeds.close().then(drain) ?? drain();
     return this.#closing;
   }

@@ -52,6 +52,7 @@ export class CallQueue {
   #first: QueuePlace | undefined = undefined;
   #last: QueuePlace | undefined = undefined;
   #running = 0;
+  #tasks = 0;
   #runningBytes = 0;
   #waitingBytes = 0;
   #progressAt = Number.NEGATIVE_INFINITY;
@@ -98,7 +99,7 @@ export class CallQueue {
   finish(request: ClientRequest, wasServed: boolean): void {
     this.#running--;
     this.#runningBytes -= sizeOf(request);
-    if (this.#running === 0) this.#onIdle?.();
+    if (this.#isIdle) this.#onIdle?.();
     if (this.#first === undefined) return;
     const now = this.#clock.now();
     if (wasServed) this.#progressAt = now;
@@ -118,10 +119,20 @@ export class CallQueue {
     }
   }
 
+  /** Makes `close` wait for a task that sends several calls, as it does for one running call. */
+  addTask(ended: Promise<unknown>): void {
+    const onEnded = (): void => {
+      this.#tasks--;
+      if (this.#isIdle) this.#onIdle?.();
+    };
+    this.#tasks++;
+    ended.then(onEnded, onEnded);
+  }
+
   /** Runs `closeBackend` once all calls have started, and have ended or had `drainMs` to end. */
   async close(closeBackend: () => Promise<void>): Promise<void> {
     if (this.#first !== undefined) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
-    if (this.#running > 0) {
+    if (!this.#isIdle) {
       await new Promise<void>((resolve) => {
         const cancelTimer = this.#clock.after(this.#limits.drainMs, resolve);
         this.#onIdle = () => {
@@ -132,6 +143,10 @@ export class CallQueue {
     }
     this.isClosed = true;
     return closeBackend();
+  }
+
+  get #isIdle(): boolean {
+    return this.#running === 0 && this.#tasks === 0;
   }
 
   get #hasRoom(): boolean {

@@ -1183,7 +1183,7 @@ test("rule Q3: a closing store does not give back a job that has another claim",
   assert.equal((await finish(queue.get(KEY)))?.state, "running");
 });
 
-test("a closing store repeats no write, and waits two seconds for one", async (t) => {
+test("a closing store repeats no write, and waits only drainMs for one", async (t) => {
   const { time, finish, enqueue, work, values } = await start();
   for (const key of [KEY, "stuck"]) await enqueue("job", {}, key);
   const { db, failures } = work(never);
@@ -1193,7 +1193,7 @@ test("a closing store repeats no write, and waits two seconds for one", async (t
   await finish(db.close());
   assert.deepEqual(
     [Math.round(time.now() - closedAt), failures],
-    [2_000, ["outage", "lease-lost"]],
+    [5_000, ["outage", "lease-lost"]],
   );
 });
 

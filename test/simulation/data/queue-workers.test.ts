@@ -230,17 +230,33 @@ test("a job with no intact copy holds up only its partition, until it is discard
   await until(LEASE_MS, () => tenants.length === 20);
 });
 
-test("a closing store waits two seconds for a worker that cannot give its job back", async () => {
+test("a closing store gives back a job whose claim gets its response late", async () => {
+  const { time, queue, work, until, finish } = await start(false, 3);
+  await finish(queue.enqueue("k", "value"));
+  const { backend, db, failures } = work(() => assert.fail("the job has started"));
+  const submit = backend.submit.bind(backend);
+  let isClaiming = false;
+  backend.submit = (request, settle) => {
+    if (isClaiming || request.operation !== "mutate") return submit(request, settle);
+    isClaiming = true;
+    return submit(request, (outcome) => time.after(4_000, () => settle(outcome)));
+  };
+  await until(1_000, () => isClaiming);
+  await finish(db.close());
+  const job = await finish(queue.get("k"));
+  assert.deepEqual([job?.state, job?.failures, failures], ["ready", 0, []]);
+});
+
+test("a closing store waits only drainMs for a worker that cannot give its job back", async () => {
   const { sim, queue, work, until, finish } = await start(false, 3);
   const jobs: Job<string>[] = [];
   const { backend, db } = work((job) => (jobs.push(job), never()));
   await finish(queue.enqueue("k", "value"));
   await until(1_000, () => jobs.length === 1);
   backend.cut = { isOneWay: false, drops: true };
-  // The store then gives its open requests this long.
   const [closedAt, drainMs] = [sim.now, 5_000];
   await finish(db.close(), 20_000);
-  assert.deepEqual([sim.now - closedAt, jobs[0]!.signal.aborted], [2_000 + drainMs, true]);
+  assert.deepEqual([sim.now - closedAt, jobs[0]!.signal.aborted], [drainMs, true]);
   assert.equal((await finish(queue.get("k")))?.state, "running");
 });
 

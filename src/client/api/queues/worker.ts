@@ -87,8 +87,6 @@ const TIMED_PAGE = { first: 16, backlog: 256, bytes: 4 * 2 ** 20 };
 const OUTDATED_POSITIONS = 16;
 /** A worker that is full for a shorter time asks for no signal, which would slow down writes. */
 const FULL_MS = 500;
-/** A closing store waits this long for its jobs to be given back. Otherwise their leases expire. */
-const CLOSE_MS = 2_000;
 const SPREAD_MAX = 16;
 /** A worker with running jobs looks for canceled ones at this interval. */
 const CANCEL_CHECK_MS = 400;
@@ -185,9 +183,8 @@ export class Worker implements JobContext {
     const end = async (): Promise<void> => {
       this.#stop();
       for (const job of this.#running.keys()) job.interrupt(closed());
-      const giveUp = new AbortController();
-      await Promise.race([ended, pause(this.jobs.clock, CLOSE_MS, giveUp.signal)]);
-      giveUp.abort();
+      // A claim in flight may still succeed, and a further call must then give its job back.
+      this.#access.scope.queue?.addTask(ended);
     };
     const entry = { prefix: `${this.#access.name}/`, end };
     feeds.add(entry);
