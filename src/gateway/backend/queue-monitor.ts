@@ -2,6 +2,7 @@
  * The latest statistics of all queues, for the metrics and the console. They are read only on
  * demand, one queue at a time, and all callers share them.
  */
+import type { BucketAccess } from "../../client/api/buckets/bucket-access.ts";
 import { existingQueues } from "../../client/api/queues/existing-queues.ts";
 import { JobStore } from "../../client/api/queues/job-store.ts";
 import { type QueueStats, readStats } from "../../client/api/queues/queue-stats.ts";
@@ -9,7 +10,7 @@ import type { StoreScope } from "../../client/api/store-scope.ts";
 import { withTimeout } from "../../client/remote/with-timeout.ts";
 
 const PAUSE_MS_MIN = 800;
-/** Every member may refresh, and together they do so for at most this share of the time. */
+/** Every member may refresh, and together they do so for about this share of the time. */
 const CLUSTER_TIME_SHARE = 0.1;
 const WAIT_MS_MAX = 2_000;
 
@@ -19,6 +20,7 @@ export class QueueMonitor {
   readonly #stats: Map<string, QueueStats> = new Map();
   #refreshing: Promise<void> | undefined = undefined;
   #pausedUntil = 0;
+  #lastBusyMs = 0;
 
   constructor(scope: StoreScope) {
     this.#scope = scope;
@@ -26,8 +28,11 @@ export class QueueMonitor {
 
   /** Returns the last result at once, and starts a refresh if one is due. */
   latest(): ReadonlyMap<string, QueueStats> {
+    const queues = existingQueues(this.#scope);
+    const names = new Set(queues.map(({ name }) => name));
+    for (const name of this.#stats.keys()) if (!names.has(name)) this.#stats.delete(name);
     if (performance.now() >= this.#pausedUntil) {
-      this.#refreshing ??= this.#refresh().finally(() => (this.#refreshing = undefined));
+      this.#refreshing ??= this.#refresh(queues).finally(() => (this.#refreshing = undefined));
     }
     return this.#stats;
   }
@@ -42,10 +47,7 @@ export class QueueMonitor {
     return stats;
   }
 
-  async #refresh(): Promise<void> {
-    const queues = existingQueues(this.#scope);
-    const names = new Set(queues.map(({ name }) => name));
-    for (const name of this.#stats.keys()) if (!names.has(name)) this.#stats.delete(name);
+  async #refresh(queues: readonly BucketAccess<unknown>[]): Promise<void> {
     let busyMs = 0;
     for (const queue of queues) {
       const startedAt = performance.now();
@@ -58,7 +60,10 @@ export class QueueMonitor {
       }
     }
     const members = this.#scope.journals!.rows.layout().nodes.length;
-    const pauseMs = Math.max(PAUSE_MS_MIN, (busyMs * members) / CLUSTER_TIME_SHARE);
+    // One reading may be slow because a node has paused, which must not freeze the statistics.
+    const costMs = Math.min(busyMs, this.#lastBusyMs);
+    this.#lastBusyMs = busyMs;
+    const pauseMs = Math.max(PAUSE_MS_MIN, (costMs * members) / CLUSTER_TIME_SHARE);
     this.#pausedUntil = performance.now() + pauseMs;
   }
 }
