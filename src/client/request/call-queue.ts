@@ -52,6 +52,7 @@ export class CallQueue {
   #first: QueuePlace | undefined = undefined;
   #last: QueuePlace | undefined = undefined;
   #running = 0;
+  /** The number of promises of `addTask` that have not settled. */
   #tasks = 0;
   #runningBytes = 0;
   #waitingBytes = 0;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { callOf } from "../../core/commands/command.ts";
@@ -277,4 +278,17 @@ test("call: a closing store retries its pending calls, but only for drainMs", as
     const attemptsAtClose = attempts;
     assert.deepEqual([await result, attempts], [expected, attemptsAtClose]);
   }
+});
+
+test("call: a closing store waits for the last of its tasks, even if one fails", async () => {
+  const queue = new CallQueue();
+  const [first, last] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  for (const { promise } of [first, last]) queue.addTask(promise);
+  void queue.close(async () => {});
+  first.reject(new Error("the task has failed"));
+  await nextTurn();
+  assert.equal(queue.isClosed, false);
+  last.resolve();
+  await nextTurn();
+  assert.equal(queue.isClosed, true);
 });

@@ -35,9 +35,6 @@ const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
 const [embedded, remote] = [await open({ memory: true }), await connect(cluster.addresses)];
 after(() => Promise.all([embedded.close(), remote.close()]).then(() => cluster.stop()));
 
-/** The simulator checks the default limit, which a pause of this process could exceed. */
-const LONG_DRAIN = { drainMs: 60_000 };
-
 let lastName = 0;
 const newName = (): string => `q${++lastName}`;
 
@@ -345,7 +342,7 @@ describe("a worker", { concurrency: 8 }, () => {
     const name = newName();
     await remote.queue(name).enqueue("k", null);
     for (let ms = 0; ms < 20; ms++) {
-      const own = await connect(cluster.addresses, LONG_DRAIN);
+      const own = await connect(cluster.addresses);
       const done = own.queue(name).work(() => gate().opened);
       if (ms > 0) await sleep(ms);
       await Promise.all([own.close(), done]);
@@ -486,7 +483,7 @@ describe("a worker", { concurrency: 8 }, () => {
   });
 
   test("gives its jobs back when the store closes", async () => {
-    const [own, name] = [await connect(cluster.addresses, LONG_DRAIN), newName()];
+    const [own, name] = [await connect(cluster.addresses), newName()];
     await own.queue(name).enqueue("k", null);
     let signal: AbortSignal | undefined;
     const done = own.queue(name).work((job) => ((signal = job.signal), gate().opened));
